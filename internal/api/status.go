@@ -197,6 +197,8 @@ type Service struct {
 	Remedy            *Remedy          `json:"remedy,omitempty"`           // it is down, or may be, and does not start without this command
 
 	OwnerState string `json:"owner_state,omitempty"` // if it is away: its state at the site that owns it, if that site has reported one
+
+	RestartPending bool `json:"restart_pending,omitempty"` // the reporting node has yet to restart it for a spec change
 }
 
 // Avoided is a node that a service is kept off.

@@ -111,6 +111,7 @@ func (in *inputs) addServiceHere(out *api.Service) {
 	if out.Site != "" && out.Protection == api.Down {
 		out.Note = cmp.Or(here.ticketWait, out.Note)
 	}
+	out.RestartPending = here.recreating
 	if out.Note == "" && here.recreating {
 		out.Note = "the service is being restarted on " + in.self + " to apply a spec change"
 	}

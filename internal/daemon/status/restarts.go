@@ -4,7 +4,6 @@ import (
 	"context"
 	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/service"
@@ -14,11 +13,6 @@ import (
 // needsRestart reports whether a service has to be restarted to get from one spec to another. Either may be nil.
 func needsRestart(inUse, wanted *cluster.ServiceSpec) bool {
 	return inUse != nil && wanted != nil && !reflect.DeepEqual(inUse, wanted) && service.EffectOf(inUse, wanted, true) != service.TakesOver
-}
-
-// restartNote is the note that addServiceHere sets for such a restart.
-func restartNote(node string) string {
-	return "the service is being restarted on " + node + " to apply a spec change"
 }
 
 // restartingNode returns a node that a goal of Wait depends on and that does not run the service with this version of the spec yet, or "".
@@ -41,7 +35,7 @@ func (b *Reporter) restartingNode(ctx context.Context, v *api.Service, goal stri
 				break
 			}
 			there := st.Service(v.Name)
-			if st.Cluster.SpecVersion < version || there == nil || strings.Contains(there.Note, restartNote(node)) || serves && there.State != api.StateActive {
+			if st.Cluster.SpecVersion < version || there == nil || there.RestartPending || serves && there.State != api.StateActive {
 				return node
 			}
 		}

@@ -17,11 +17,11 @@ func TestWaitIncludesTheRestartForASpecChange(t *testing.T) {
 			r.here = &localService{report: local.Report{Spec: &old}}
 		}
 	}
-	onB := func(behind uint64, state, note string) func(*rig) {
+	onB := func(behind uint64, state string, pending bool) func(*rig) {
 		return func(r *rig) {
 			r.Grant("db", "b")
 			r.answer(api.Status{Cluster: api.Cluster{SpecVersion: r.State().Spec.N - behind},
-				Services: []api.Service{{Name: "db", State: state, Note: note}}})
+				Services: []api.Service{{Name: "db", State: state, RestartPending: pending}}})
 		}
 	}
 	const waits = "error(timeout) db is not running with the current spec on "
@@ -29,9 +29,9 @@ func TestWaitIncludesTheRestartForASpecChange(t *testing.T) {
 		when := daemontest.Cases(t, newRig, waitFor("db", goal))
 		when("other process", inUse(func(s *cluster.ServiceSpec) { s.Processes = []cluster.ProcessSpec{{Name: "old"}} }), waits+"a")
 		when("other priority", inUse(func(s *cluster.ServiceSpec) { s.Priority++ }), "db is "+goal+" on a")
-		when("b has an older spec", onB(1, api.StateActive, ""), waits+"b")
-		when("b is about to restart it", onB(0, api.StateActive, restartNote("b")), waits+"b")
-		when("b is starting it", onB(0, api.StateStarting, ""), waits+"b")
-		when("b has restarted it", onB(0, api.StateActive, ""), "db is "+goal+" on b")
+		when("b has an older spec", onB(1, api.StateActive, false), waits+"b")
+		when("b is about to restart it", onB(0, api.StateActive, true), waits+"b")
+		when("b is starting it", onB(0, api.StateStarting, false), waits+"b")
+		when("b has restarted it", onB(0, api.StateActive, false), "db is "+goal+" on b")
 	}
 }
