@@ -101,7 +101,7 @@ instead, update the node lists in the spec, then run "hanode member remove".
 
 The command is refused (exit status 3) if the old member may have data that no other replica has,
 unless --discard names the service.`)
-	cmd.Flags().StringVar(&o.req.By, "by", "", "kept for compatibility; any `MEMBER` other than NAME is refused")
+	cmd.Flags().StringVar(&o.req.By, "by", "", "no effect; a `MEMBER` is accepted for compatibility")
 	o.registerRemoval(cmd)
 	return cmd
 }

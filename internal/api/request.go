@@ -182,7 +182,7 @@ type MemberRequest struct {
 	Advertise string       `json:"advertise" doc:"Set only: the new address, as IP or IP:PORT."`
 	Links     List[string] `json:"links" doc:"Set only: all additional addresses."`
 	SetLinks  bool         `json:"set_links" doc:"Set only: apply 'links' even if the list is empty."`
-	By        string       `json:"by" doc:"Replace only: must be empty or equal to 'name'."`
+	By        string       `json:"by" doc:"Has no effect."`
 	Force     bool         `json:"force" doc:"Has no effect."`
 	AllowDown bool         `json:"allow_down" doc:"Drain only: stop the services that cannot run on another node."`
 

@@ -128,12 +128,6 @@ func (b *Handlers) MemberRemove(ctx context.Context, r api.MemberRequest, _ api.
 
 // MemberReplace makes a token with which a new member takes the place of one that is gone.
 func (b *Handlers) MemberReplace(ctx context.Context, r api.MemberRequest, _ api.Progress) (*api.Outcome, error) {
-	if r.By != "" && r.By != r.Name {
-		return nil, &api.Error{Code: api.CodeUsage, What: "cannot replace " + r.Name + " with " + r.By,
-			Why: "a replacement must join under the name of the old member",
-			Do: fmt.Sprintf("omit --by to get a join token. To use %s instead, update the services' node lists with hanode spec edit, "+
-				"then run hanode member remove %s", r.By, r.Name)}
-	}
 	if err := b.canLose("replacement", r.Name, false); err != nil {
 		return nil, err
 	}
@@ -148,6 +142,11 @@ func (b *Handlers) MemberReplace(ctx context.Context, r api.MemberRequest, _ api
 	if err := removal.Check(r.Order); err != nil {
 		return nil, err
 	}
+	text := "join the new " + role + " with this token; it replaces " + r.Name
+	if r.By != "" && r.By != r.Name {
+		ignored := fmt.Sprintf("--by has no effect. To use %s instead, update the node lists in the spec, then run hanode member remove %s", r.By, r.Name)
+		text, removal.warnings = text+". "+ignored, append(removal.warnings, ignored)
+	}
 	if r.Plan {
 		plan := &api.Plan{Order: "replacement of " + r.Name, Warnings: removal.warnings, Steps: []api.Step{
 			{N: 1, Of: 3, Text: "create a token for the new " + role, Who: []string{b.Self}},
@@ -160,7 +159,7 @@ func (b *Handlers) MemberReplace(ctx context.Context, r api.MemberRequest, _ api
 	if err != nil {
 		return nil, err
 	}
-	return &api.Outcome{Token: t, Text: "join the new " + role + " with this token; it replaces " + r.Name, Decision: t.Decision}, nil
+	return &api.Outcome{Token: t, Text: text, Decision: t.Decision}, nil
 }
 
 // Leave takes this node out of the cluster when other nodes have its services. With force, those stop that nobody can take.

@@ -141,10 +141,10 @@ func TestRemoteOperators(t *testing.T) {
 	when("daemon stopped", stopped, "error(failed)")
 }
 
-func TestAMemberCannotBeReplacedByAnother(t *testing.T) {
+func TestReplaceReportsThatByHasNoEffect(t *testing.T) {
 	when := daemontest.Cases(t, newRig, func(r *rig) string {
 		return r.done(r.h.MemberReplace(r.ctx, api.MemberRequest{Order: r.order, Name: "b", By: "a"}, nil))
 	})
-	when("command", func(*rig) {}, "error(usage)", "hanode member remove b", noEffect)
-	when("plan", dryRun, "error(usage)")
+	when("command", func(*rig) {}, "--by has no effect", "hanode member remove b")
+	when("plan", dryRun, "--by has no effect")
 }
