@@ -115,15 +115,17 @@ clean: ## Remove build output and reports
 
 ##@ Test
 
-.PHONY: vet test-short test-units test-smoke test-race test-timed test-computing
+.PHONY: vet lint test-short test-units test-smoke test-race test-timed test-computing
 
 # With the same flags as the build, all steps share one set of compiled packages.
-check vet test: export GOFLAGS += -trimpath
+check vet lint test: export GOFLAGS += -trimpath
 TEST_ENV = GOFLAGS='$(GOFLAGS) -trimpath'
 
-check: vet ## Check formatting, vet, staticcheck, imports and links
-	$(GO) tool staticcheck ./...
+check: lint ## Check formatting, vet, staticcheck, imports and links
 	$(GOTEST) ./internal/test/rules
+
+lint: vet
+	$(GO) tool staticcheck ./...
 
 vet:
 	$(GO) vet ./...
@@ -132,17 +134,18 @@ vet:
 # The result cache is off, because it cannot see the programs, privileges and kernel state that tests depend on.
 GOTEST = $(TEST_ENV) MAKEFLAGS= HANODE_TIER= $(GO) test -count=1 -vet=off -timeout 30m
 # Most tests wait more than they compute, so more of them run than there are CPUs. The slowest packages start first.
-TEST_JOBS ?= $(shell expr $$(nproc) + 2)
-SLOWEST = ./replication/server ./internal/daemon/node ./internal/sandbox/sim ./replication/volume ./replication/stream ./replication/memory
+TEST_JOBS ?= $(shell expr $$(nproc) + 4)
+SLOWEST = ./replication/server ./internal/daemon/node ./internal/sandbox/sim ./replication/volume ./replication/stream ./replication/memory ./internal/test/operations
 UNITS = -p $(TEST_JOBS) -parallel $(TEST_JOBS) -skip '^TestSmoke$$' \
-  $(filter-out %/internal/test/rules,$(shell $(GO) list -e -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(SLOWEST) ./...))
+  $(shell $(GO) list -e -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(SLOWEST) ./...)
 
 test: ## Run check, all packages and one real cluster (10 min)
-	$(MAKE) -j 2 check build
+	$(MAKE) -j 2 lint build
 	$(MAKE) -k -j 1 test-units test-smoke
 
+# The heaps of tests are small, so the default GOGC would spend up to a third of their CPU time on collections.
 test-units:
-	@$(GOTEST) $(UNITS)
+	@GOGC=400 $(GOTEST) $(UNITS)
 test-smoke:
 	$(GOTEST) -v -run '^TestSmoke$$' ./internal/sandbox/lab
 test-short:

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -32,12 +33,16 @@ type pkg struct {
 	GoFiles    []string
 }
 
-func packages(t *testing.T) []pkg {
-	t.Helper()
+var packageList = sync.OnceValues(func() ([]byte, error) {
 	cmd := exec.Command("go", "list", "-json=ImportPath,Dir,Imports,GoFiles", "./...")
 	cmd.Dir = "../../.."
 	cmd.Stderr = os.Stderr
-	b, err := cmd.Output()
+	return cmd.Output()
+})
+
+func packages(t *testing.T) []pkg {
+	t.Helper()
+	b, err := packageList()
 	if err != nil {
 		t.Fatal(err)
 	}
