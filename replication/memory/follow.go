@@ -89,6 +89,9 @@ func (w *follower) ask(p *peer, h *wire.Head) error {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.from.replaces(p) { // the request was read before its connection was closed
+		return errReplaced
+	}
 	if ok, why := s.takes(h); !ok {
 		return p.refuseEpoch(why)
 	}

@@ -141,14 +141,21 @@ func (p *peer) run() {
 	}
 }
 
+var errReplaced = errors.New("replaced by a newer connection")
+
+// replaces reports whether p, which may be nil, is a newer connection to the same member.
+func (p *peer) replaces(other *peer) bool {
+	return p != nil && p.member == other.member && p.added > other.added
+}
+
 // serve speaks with the member, in the place of an earlier connection.
 func (p *peer) serve() error {
 	s := p.s
 	s.mu.Lock()
 	old := s.peers[p.member]
-	if old != nil && old.added > p.added { // else each side could end the one that the other has kept
+	if old.replaces(p) { // else each side could end the one that the other has kept
 		s.mu.Unlock()
-		return errors.New("replaced by a newer connection")
+		return errReplaced
 	}
 	s.peers[p.member] = p
 	active, e := s.act.Leads(), s.led
