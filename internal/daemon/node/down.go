@@ -45,7 +45,7 @@ func (n *Node) watchServices(ctx context.Context, st *api.Status) {
 			look.raise(alarm.Unreachable, sv.Name, self, cut)
 		}
 		if n.downFor(sv, self, incident.AwaitsItsTurn(st, sv)) >= downLasts && cut == "" {
-			n.callDown(ctx, sv, look)
+			n.callDown(ctx, sv, incident.ClientsOf(st, sv), look)
 		}
 		if sv.Active == self && cut == "" && incident.ClientsOf(st, sv) == api.ClientsDown { // another attempt to start does not end an outage
 			look.keep(alarm.Down, sv.Name)
@@ -80,11 +80,11 @@ func (n *Node) isOver(a notify.Standing, st *api.Status) bool {
 }
 
 // callDown raises the alarm that a service is down.
-func (n *Node) callDown(ctx context.Context, sv *api.Service, look look) {
+func (n *Node) callDown(ctx context.Context, sv *api.Service, clients api.Clients, look look) {
 	if !n.alerts.Stands(alarm.Down.Code, sv.Name) && sv.Outlook != api.OutlookFailsEverywhere { // the log has its moves
 		n.recordDown(ctx, sv)
 	}
-	text, remedy := downAlarm(sv, n.lookAtService(sv.Name))
+	text, remedy := downAlarm(sv, clients, n.lookAtService(sv.Name))
 	look.raise(alarm.Down, sv.Name, text, remedy)
 }
 
@@ -161,9 +161,9 @@ func (n *Node) lookAtService(service string) decide.Look {
 }
 
 // downAlarm never gives fence confirm as the whole remedy. The alarm may be read on its own, and confirming a running node can destroy a shared disk.
-func downAlarm(sv *api.Service, look decide.Look) (text, remedy string) {
+func downAlarm(sv *api.Service, clients api.Clients, look decide.Look) (text, remedy string) {
 	if look.Unfenced == "" {
-		return downText(sv, look.Awaits)
+		return downText(sv, clients, look.Awaits)
 	}
 	return fmt.Sprintf("%s is down and its failover needs confirmation. %s could not be powered off, and may still be running and using the service's shared resources", sv.Name, look.Unfenced),
 		fmt.Sprintf("power %[1]s off manually, and only then run hanode fence confirm %[1]s", look.Unfenced)
@@ -171,12 +171,15 @@ func downAlarm(sv *api.Service, look decide.Look) (text, remedy string) {
 
 // downText says that a service is down, and what to do. Whoever is woken by it learns first whether the cluster waits for his word, for then nothing
 // happens until he gives it.
-func downText(sv *api.Service, awaits string) (text, remedy string) {
+func downText(sv *api.Service, clients api.Clients, awaits string) (text, remedy string) {
 	why := cmp.Or(sv.Note, "the cause is unknown")
 	if sv.Outlook == api.OutlookFailsEverywhere {
 		return sv.Name + " is down: " + why, fmt.Sprintf("hanode explain %[1]s; after fixing the cause, run hanode service clear %[1]s", sv.Name)
 	}
-	waits := ""
+	down, waits := sv.Name+" is down", ""
+	if clients == api.ClientsUnknown {
+		down = sv.Name + " may be down"
+	}
 	if awaits != "" {
 		waits = " and its failover needs confirmation"
 		if sv.Active == "" {
@@ -184,10 +187,10 @@ func downText(sv *api.Service, awaits string) (text, remedy string) {
 		}
 	}
 	if sv.Remedy != nil && awaits == "" {
-		return fmt.Sprintf("%s is down: %s", sv.Name, why), sv.Remedy.Sentence()
+		return down + ": " + why, sv.Remedy.Sentence()
 	}
 	if sv.Active == "" {
-		return fmt.Sprintf("%s is down%s. No reachable node is serving it: %s", sv.Name, waits, why), cmp.Or(awaits, "hanode explain "+sv.Name)
+		return fmt.Sprintf("%s%s. No reachable node is serving it: %s", down, waits, why), cmp.Or(awaits, "hanode explain "+sv.Name)
 	}
 	text = fmt.Sprintf("%s is down%s. It is not running on %s: %s", sv.Name, waits, sv.Active, why)
 	repair := fmt.Sprintf("check its output with hanode service logs %[1]s; after fixing the cause, run hanode service restart %[1]s", sv.Name)
