@@ -56,7 +56,7 @@ func TestBadInputIsRefusedAndLosesNothing(t *testing.T) {
 		}
 	}
 	app.Close() // the region is free again
-	within(t, "the region is free again", func() bool { return a.Status().Regions[0].Owner == 0 })
+	within(t, "the region is free again", func() bool { return a.CurrentRegion(0).Owner == 0 })
 	if _, err := other.Open("calls", region.Options{Size: 8192, Layout: 4}); !errors.Is(err, region.ErrLayout) || !strings.Contains(err.Error(), "version 3") {
 		t.Errorf("another layout version: %v", err)
 	}
@@ -67,7 +67,7 @@ func TestBadInputIsRefusedAndLosesNothing(t *testing.T) {
 	if err := r2.Checkpoint(); err != nil { // converted
 		t.Fatal(err)
 	}
-	if got := a.Status().Regions[0].Image.Layout; got != 4 {
+	if got := a.CurrentRegion(0).Image.Layout; got != 4 {
 		t.Errorf("layout %d after the conversion", got)
 	}
 	if err := r2.Append(make([]byte, 40<<10)); err == nil {
@@ -127,7 +127,7 @@ func TestFramesThatLieAreRefused(t *testing.T) {
 	if !ok || open.Status != wire.OK {
 		t.Fatalf("%+v %s", open, open.Body)
 	}
-	before := a.Status().Regions[0].Image
+	before := a.CurrentRegion(0).Image
 	part := func(p ...wire.Part) []byte {
 		return wire.AppendApp(nil, &wire.App{Kind: wire.Checkpoint, ID: 3, Body: wire.AppendParts(nil, p)})
 	}
@@ -151,12 +151,12 @@ func TestFramesThatLieAreRefused(t *testing.T) {
 			t.Errorf("%s: %v %+v %s", what, ok, m, m.Body)
 		}
 	}
-	if after := a.Status().Regions[0].Image; after != before {
+	if after := a.CurrentRegion(0).Image; after != before {
 		t.Errorf("something was taken: %+v", after)
 	}
 	// It dies in the middle of a checkpoint: nothing of it counts, and the region is free.
 	c.Close()
-	within(t, "the region is free", func() bool { return a.Status().Regions[0].Owner == 0 })
+	within(t, "the region is free", func() bool { return a.CurrentRegion(0).Owner == 0 })
 }
 
 // What an application does to its staging memory harms nobody but itself, also while the server takes a checkpoint out of it.
@@ -202,7 +202,7 @@ func TestStagingMemoryThatIsCutShortIsZero(t *testing.T) {
 		t.Fatalf("%v %+v %s", ok, m, m.Body)
 	}
 	c.Close()
-	within(t, "the region is free", func() bool { return a.Status().Regions[0].Owner == 0 })
+	within(t, "the region is free", func() bool { return a.CurrentRegion(0).Owner == 0 })
 	for _, m := range []*member{a, b} {
 		got := open(t, dial(t, m), "calls", region.Options{Size: blocks * 4096, Layout: 1}).Bytes()
 		if !bytes.Equal(got[:len(content)], content) || !bytes.Equal(got[len(content):], make([]byte, len(got)-len(content))) {
@@ -287,7 +287,7 @@ func TestAStandbyWithAnotherLayoutIsNeverInSync(t *testing.T) {
 	default:
 	}
 	old.Close() // the version that the active has is started there
-	within(t, "the region is free", func() bool { return b.Status().Regions[0].Owner == 0 })
+	within(t, "the region is free", func() bool { return b.CurrentRegion(0).Owner == 0 })
 	open(t, dial(t, b), "calls", region.Options{Size: 4096, Layout: 1})
 	<-a.dial
 	<-b.dial

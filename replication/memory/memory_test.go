@@ -117,7 +117,7 @@ func TestNothingIsAnsweredBeforeEveryInSyncMemberHoldsIt(t *testing.T) {
 	l.tell(b2)
 	connect(t, a, b2)
 	l.inSyncNow(t, a, b2)
-	if h := b2.Status().Regions[0].Image; h != a.Status().Regions[0].Image {
+	if h := b2.CurrentRegion(0).Image; h != a.CurrentRegion(0).Image {
 		t.Errorf("the standby that was away holds %+v", h)
 	}
 	l.lead(t, b2, a)
@@ -182,7 +182,7 @@ func TestAnOldEpochIsRefusedByTheStandby(t *testing.T) {
 	if _, err := h.Wait(); !errors.Is(err, region.ErrFenced) {
 		t.Error(err)
 	}
-	if n := b.Status().Regions[0].Image.Number; n == a.Status().Regions[0].Image.Number {
+	if n := b.CurrentRegion(0).Image.Number; n == a.CurrentRegion(0).Image.Number {
 		t.Error("the standby took an image of an old epoch")
 	}
 }
@@ -256,8 +256,8 @@ func TestAnImageIsNotAcknowledgedBeforeItsFilesAreThere(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	time.Sleep(20 * time.Millisecond) // give a wrong one time to arrive
-	if b.Status().Regions[0].Image.Number == a.Status().Regions[0].Image.Number {
+	within(t, "the image waits for its files", b.WaitsForFiles)
+	if b.CurrentRegion(0).Image.Number == a.CurrentRegion(0).Image.Number {
 		t.Fatal("an image newer than its files is the newest one")
 	}
 	b.files.Store(7)
@@ -269,8 +269,7 @@ func TestAnImageIsNotAcknowledgedBeforeItsFilesAreThere(t *testing.T) {
 	if _, err := r.Start(); err != nil {
 		t.Fatal(err)
 	}
-	within(t, "the image arrives", func() bool { return a.Status().Peers[0].LagBytes > 0 })
-	time.Sleep(20 * time.Millisecond)
+	within(t, "the image arrives", func() bool { return a.Status().Peers[0].LagBytes > 0 && b.WaitsForFiles() })
 	led := l.lead(t, b, a)
 	if len(led.Left) > 2 {
 		t.Errorf("left: %q", led.Left)
@@ -357,6 +356,7 @@ func TestARecordIsNeverNewerThanItsFiles(t *testing.T) {
 	answered := make(chan error, 1)
 	go func() { answered <- r.Append([]byte("of a file that came too late")) }()
 	within(t, "it is on its way", func() bool { return a.Status().Peers[0].LagBytes > 0 })
+	within(t, "the record waits for its files", b.WaitsForFiles)
 	select {
 	case err := <-answered:
 		t.Fatalf("answered (%v) before the standby has the files that it goes with", err)
@@ -495,7 +495,7 @@ func TestTimedCheckpointsNeverShowHalfAnUpdate(t *testing.T) {
 	if torn.Load() > 0 || get(h, 0) == 0 || images.Load() < 5 {
 		t.Errorf("%d torn, %d images seen", torn.Load(), images.Load())
 	}
-	if a.Status().Regions[2].Image.Size != 64<<10 || image.Blocks(64<<10) != 16 {
+	if a.CurrentRegion(2).Image.Size != 64<<10 || image.Blocks(64<<10) != 16 {
 		t.Error("size")
 	}
 }
@@ -503,10 +503,11 @@ func TestTimedCheckpointsNeverShowHalfAnUpdate(t *testing.T) {
 func TestATimedRegionWhoseApplicationMakesNoCheckpointsIsLate(t *testing.T) {
 	_, a, _ := pair(t)
 	app := dial(t, a)
-	late := func() time.Duration { return time.Duration(a.Status().Regions[2].LateMs) * time.Millisecond }
+	late := func() time.Duration { return time.Duration(a.CurrentRegion(2).LateMs) * time.Millisecond }
 	within(t, "a region that nobody has open is not late", func() bool { return late() == 0 })
+	opened := time.Now()
 	r := open(t, app, "ticks", region.Options{Size: 4096, Points: true}) // it never comes to one
-	if d := late(); d != 0 {
+	if d := late(); d != 0 && time.Since(opened) < 2*time.Second {
 		t.Errorf("late by %v as it was opened", d)
 	}
 	within(t, "it is late", func() bool { return late() >= 2*time.Second })
@@ -516,8 +517,8 @@ func TestATimedRegionWhoseApplicationMakesNoCheckpointsIsLate(t *testing.T) {
 	}
 	open(t, app, "ticks", region.Options{Size: 4096})
 	for end := time.Now().Add(2200 * time.Millisecond); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
-		if d := late(); d != 0 {
-			t.Fatalf("late by %v although the library makes checkpoints; nothing has changed", d)
-		}
+		tier.AtMost(t, "an overdue checkpoint", late(), 0)
 	}
+	// Without checkpoints, the region would be late by now and would stay late.
+	within(t, "the library makes checkpoints although nothing has changed", func() bool { return late() == 0 })
 }

@@ -427,7 +427,7 @@ func TestAMemberIsNotProposedBeforeItHoldsEveryRecord(t *testing.T) {
 	}
 	connect(t, a, b)
 	<-a.caught
-	if held := b.Status().Regions[0].Records; held != n {
+	if held := b.CurrentRegion(0).Records; held != n {
 		t.Errorf("a member is proposed that holds %d of %d records", held, n)
 	}
 }
