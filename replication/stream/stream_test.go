@@ -38,6 +38,7 @@ func TestAStandbyGetsEverythingAndTakesOver(t *testing.T) {
 	}
 	wg.Wait()
 	g.sameTrees(1, 2)
+	g.spread() // the active may not have received the new in-sync set yet
 	st := g.nodes[0].s.Status()
 	if len(st.Replicas) != 1 || st.Replicas[0].Phase != "in sync" || st.Applied != st.Position.Seq {
 		t.Errorf("status: %+v", st)
@@ -367,7 +368,7 @@ func TestAStandbyThatCannotApplyIsNotWaitedForLong(t *testing.T) {
 	n.tree.mu.Unlock()
 	g.nodes[0].write(1, 10, 0, "x")
 	eventually(t, "the failure is told", func() bool { n.mu.Lock(); defer n.mu.Unlock(); return n.failed != nil })
-	eventually(t, "it is left behind", func() bool { return !g.inSync().Has(2) })
+	eventually(t, "it is left behind", func() bool { g.mu.Lock(); defer g.mu.Unlock(); return g.degraded[2] }) // a resync may already have brought it back
 	if err := g.nodes[0].write(1, 10, 0, "y"); err != nil {
 		t.Error(err)
 	}
@@ -425,8 +426,9 @@ func TestACopyThatIsOlderThanTheHistoryIsMadeAnew(t *testing.T) {
 	if len(h) > 1000 {
 		t.Errorf("%d turns are remembered", len(h))
 	}
+	var first uint64 // not 1: it was made by a resync
+	b.tweak = func(c *Config) { first = c.Journal.First() }
 	b.start()
-	first := b.j.First() // not 1: it was made by a resync
 	g.awaitInSync(1, 2)
 	g.sameTrees(1, 2)
 	if len(b.aside) != 1 || b.aside[0][0] != first || first == 1 {
