@@ -248,7 +248,13 @@ func (w *crashWorld) events(n *crashNode) Events {
 			}
 		},
 		Replica: func(r cluster.Copy) {
-			if r.Member != n.no && r.Failed != "" && !w.keepInSync.Load() {
+			if r.Member == n.no || r.Failed == "" || w.keepInSync.Load() {
+				return
+			}
+			w.mu.Lock()
+			killed := n.srv == nil // of two servers that die at one instant, the second can see the first exit
+			w.mu.Unlock()
+			if !killed {
 				w.degrade(r.Member)
 			}
 		},
