@@ -130,7 +130,10 @@ func TestAnAsyncVolumeWaitsForAStandbyThatCannotKeepUp(t *testing.T) {
 	}
 	within(t, "writers are slowed", func() bool { _, _, slowed := write(200 * time.Millisecond); return slowed })
 	w.kill(b)
-	within(t, "nobody waits for a copy that is gone", func() bool { return status().Slowed == 0 })
+	within(t, "nobody waits for a copy that is gone", func() bool {
+		st := status() // while b still counts as connected, throttling can end and start again
+		return !st.Replicas[0].Connected && st.Slowed == 0
+	})
 	best := int64(0)
 	for try := 0; try < tier.Timed(10, 1) && best < wants/2; try++ { // a slow disk holds writers up too, and not in every second
 		wrote, _, slowed := write(time.Second)
