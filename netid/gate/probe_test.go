@@ -118,6 +118,10 @@ func (s space) stream(t testing.TB, to netip.Addr) *stream {
 	t.Helper()
 	st := &stream{sent: make(map[uint16]cluster.Instant), gone: make(map[uint16]cluster.Instant), stop: make(chan struct{})}
 	conn := s.icmp(t, to)
+	// The default buffer overflows if the reader stalls, and the lost answers look like a closed gate.
+	if raw, err := conn.(*net.IPConn).SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 16<<20) })
+	}
 	id := uint16(boottime.Now() >> 10)
 	st.wg.Add(2)
 	go func() {
