@@ -117,30 +117,25 @@ func TestTheVIPFallsSilentAtTheDeadlineWhenTheDaemonIsKilledOrStopped(t *testing
 	})
 }
 
-// rest reads what the child said before a signal took effect and returns its deadlines.
+// rest waits until the child has stopped or exited and its last lease has expired. It then kills the child,
+// and returns the deadlines that were not read yet.
 func (c *child) rest() (told []cluster.Instant) {
 	c.t.Helper()
-	said := make(chan answer, 100)
-	go func() {
-		defer close(said)
-		for {
-			var a answer
-			if c.hear.Decode(&a) != nil {
-				return
-			}
-			said <- a
-		}
-	}()
+	var err error = unix.EINTR
+	for err == unix.EINTR {
+		err = unix.Waitid(unix.P_PID, c.cmd.Process.Pid, new(unix.Siginfo), unix.WSTOPPED|unix.WEXITED|unix.WNOWAIT, nil)
+	}
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	waitFor(boottime.Now().Add(testLease))
+	_ = c.cmd.Process.Kill() // closes the pipe of a stopped child
 	for {
-		select {
-		case a, ok := <-said:
-			if !ok {
-				return told
-			}
-			told = append(told, a.Deadline)
-		case <-time.After(time.Second): // stopped: the pipe stays open
+		var a answer
+		if c.hear.Decode(&a) != nil {
 			return told
 		}
+		told = append(told, a.Deadline)
 	}
 }
 
