@@ -116,7 +116,9 @@ func TestRoutesAndRulesExistOnlyWithTheirVIP(t *testing.T) {
 
 	h.claim()
 	installed()
+	h.k.mu.Lock() // waits for a round that has already checked the lease
 	expired.Store(true)
+	h.k.mu.Unlock()
 	asGuard(ns, h.k.Deletions(svc))
 	stop()
 	if err := h.k.compare(true); err != nil {
