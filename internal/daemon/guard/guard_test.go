@@ -118,7 +118,7 @@ func TestTheKillComesWithinAMillisecondOfTheDeadline(t *testing.T) {
 		}
 		best = min(best, e.Late)
 		until(t, "empty", func() bool { p, _, _ := l.group.State(); return !p })
-		l.page.Set(1, 0, page.Standby)
+		l.standBy(t)
 		until(t, "thawed", func() bool {
 			b, _ := os.ReadFile(l.group.Path() + "/run/cgroup.freeze")
 			return strings.HasPrefix(string(b), "0")
@@ -135,16 +135,21 @@ func TestAGuardThatIsToldLooksAtOnce(t *testing.T) {
 	l := startLocal(t)
 	l.add(t)
 	best := time.Hour
+	l.page.SetTTL(time.Hour)
 	for range 4 {
 		l.run(t)
+		// The freeze and the thaw prove that the guard has seen this lease. It reports only one kill for each lease.
+		l.page.Set(1, rt.Now().Add(time.Minute), page.Active)
+		l.Look()
+		l.next(t, Froze)
 		l.page.Set(1, rt.Now().Add(time.Hour), page.Active)
 		l.Look()
+		l.next(t, Thawed)
 		asked := rt.Now()
 		l.page.Set(1, 0, page.Fenced)
 		l.Look()
 		best = min(best, l.next(t, Killed).At.Sub(asked))
-		l.page.Set(1, 0, page.Standby)
-		l.Look()
+		l.standBy(t)
 		until(t, "empty", func() bool { p, _, _ := l.group.State(); return !p })
 	}
 	tier.AtMost(t, "the quickest kill", best, 20*time.Millisecond)

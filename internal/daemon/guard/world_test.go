@@ -336,6 +336,18 @@ func (l *local) run(t *testing.T) {
 	t.Cleanup(func() { cmd.Process.Kill(); <-done })
 }
 
+// standBy ends the lease and waits for the guard's current round, which could still kill a new process.
+func (l *local) standBy(t *testing.T) {
+	t.Helper()
+	l.page.Set(1, 0, page.Standby)
+	l.Look()
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
+	defer cancel()
+	if !l.Answers(ctx) {
+		t.Fatal("the guard does not respond")
+	}
+}
+
 func (l *local) next(t *testing.T, what Done) Event {
 	t.Helper()
 	give := time.After(tier.Timeout(5 * time.Second))
