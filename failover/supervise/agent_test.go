@@ -1,6 +1,7 @@
 package supervise
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -114,7 +115,12 @@ func TestAnAgentDoesNotStartWithoutALease(t *testing.T) {
 	defer pg.Close()
 	pg.Set(7, rt.Now(), page.Active)
 	a := newAgentWorld(t, "processes", 0, func(_ *cluster.ProcessSpec, c *Config) { c.Page = pg.File() })
-	if err := a.Start(within(t, 500*time.Millisecond), Active, 7); err == nil || strings.Contains(a.read("actions"), "start") {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	start := async(func() error { return a.Start(ctx, Active, 7) })
+	eventually(t, "the start request", func() (any, bool) { return nil, a.Processes()[0].State != "stopped" })
+	time.AfterFunc(500*time.Millisecond, cancel)
+	if err := <-start; err == nil || strings.Contains(a.read("actions"), "start") {
 		t.Fatalf("it started after the lease had expired: %v", err)
 	}
 	pg.Set(7, rt.Now().Add(time.Hour), page.Active)

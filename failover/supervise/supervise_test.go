@@ -508,6 +508,7 @@ func TestAnActiveProcessIsNotRestartedWithoutALease(t *testing.T) {
 	pg.Set(7, rt.Now(), page.Active) // the lease has run out
 	w.kill9(0)
 	eventually(t, "held", func() (int, bool) { return 0, strings.HasPrefix(w.Processes()[0].Status, "waiting for the lease") })
+	w.event(Started, 1) // events are delivered asynchronously
 	time.Sleep(30 * time.Millisecond)
 	if w.count(Started) != 1 {
 		t.Fatal("restarted without a lease")
