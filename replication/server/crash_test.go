@@ -243,7 +243,8 @@ func (w *crashWorld) events(n *crashNode) Events {
 		CaughtUp: func(c cluster.CaughtUp) {
 			w.mu.Lock()
 			defer w.mu.Unlock()
-			if !c.Part && w.svc.AddInSync(&w.grp, lock.InSync{Epoch: c.Epoch, Gen: c.Gen, Node: lock.Holder{Node: c.Member, Inc: c.Inc}}) == lock.Accepted {
+			repeated := w.svc.InSync.Has(c.Member) // it must not overwrite the facts that a test has set since
+			if !c.Part && w.svc.AddInSync(&w.grp, lock.InSync{Epoch: c.Epoch, Gen: c.Gen, Node: lock.Holder{Node: c.Member, Inc: c.Inc}}) == lock.Accepted && !repeated {
 				w.spread()
 			}
 		},
