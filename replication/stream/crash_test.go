@@ -137,7 +137,9 @@ func (w *crashWorld) hear(p *crashProc, out io.Reader) {
 				w.spread()
 			}
 		case "degrade":
-			w.degrade(int(n(1)))
+			if w.p[p.no] == p { // of two servers that die at one instant, the second can see the first exit
+				w.degrade(int(n(1)))
+			}
 		case "dial":
 			if o := w.p[n(1)]; o != nil && o.addr != "" && p.no != far {
 				p.in.Encode(order{Cmd: "conn", Addr: o.addr})
