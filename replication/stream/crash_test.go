@@ -197,8 +197,9 @@ func (w *crashWorld) degrade(no int) {
 
 func (w *crashWorld) await(what string, ok func() bool, a ...any) {
 	w.t.Helper()
-	until := time.Now().Add(tier.Hang)
-	timer := time.AfterFunc(tier.Timeout(90*time.Second), func() { w.mu.Lock(); w.moved.Broadcast(); w.mu.Unlock() })
+	limit := tier.Timeout(90 * time.Second)
+	until := time.Now().Add(limit)
+	timer := time.AfterFunc(limit, func() { w.mu.Lock(); w.moved.Broadcast(); w.mu.Unlock() })
 	defer timer.Stop()
 	w.mu.Lock()
 	defer w.mu.Unlock()
