@@ -113,6 +113,7 @@ func TestASwitchoverRightAfterAChangeOfTheProcessIsCarriedOut(t *testing.T) {
 	mayEnd := "while [ ! -e " + file + ".go ]; do sleep 0.02; done"
 	tr.apply(ctx, oneProcess(`"a", "b"`, "", file, "one", mayEnd))
 	tr.settled(ctx)
+	eventually(t, "it has set its trap", func() bool { return said(file) == "began" })
 	tr.apply(ctx, oneProcess(`"a", "b"`, "", file, "two", mayEnd))
 	eventually(t, "it is stopping", func() bool { return strings.HasSuffix(said(file), "stopping") })
 	go func() { // the process ends only when the order has come
