@@ -40,9 +40,10 @@ func wantResult(t *testing.T, r Result, ok bool, says string) {
 	}
 }
 
+// listen uses an address that no other package uses, because several tests need its port to stay free after they close it.
 func listen(t *testing.T) net.Listener {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", "127.0.38.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,10 +103,10 @@ func TestTCPFailsAtItsTimeoutIfTheQueueIsFull(t *testing.T) {
 
 func TestAConnectionThatMeetsItselfIsNoSuccess(t *testing.T) {
 	// Bound and connected to the same port: what the kernel may choose by itself in its ephemeral range.
-	port := listen(t).Addr().(*net.TCPAddr).Port // of 127.0.0.1, and free on 127.0.0.2
+	port := listen(t).Addr().(*net.TCPAddr).Port // of 127.0.38.1, and free on 127.0.38.2
 	var l net.Dialer
-	l.LocalAddr = &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2), Port: port}
-	c, err := l.Dial("tcp", fmt.Sprintf("127.0.0.2:%d", port))
+	l.LocalAddr = &net.TCPAddr{IP: net.IPv4(127, 0, 38, 2), Port: port}
+	c, err := l.Dial("tcp", fmt.Sprintf("127.0.38.2:%d", port))
 	if err != nil {
 		t.Fatalf("the kernel does not connect a socket to itself any more: %v", err)
 	}
