@@ -58,7 +58,8 @@ func TestABrokenTCPSessionEndsNoKey(t *testing.T) {
 }
 
 func TestARestartedMemberIsHeardAgainAtOnce(t *testing.T) {
-	w, a, b := pair(t, twoLinks)
+	// No other test uses these addresses, so b's ports stay free while it is stopped.
+	w, a, b := pair(t, []netip.AddrPort{netip.MustParseAddrPort("127.0.39.1:0"), netip.MustParseAddrPort("127.0.39.2:0")})
 	introduce(a, b)
 	keyedBoth(t, a, b)
 	var took []time.Duration
