@@ -8,6 +8,7 @@ import (
 
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/membership"
 )
@@ -55,7 +56,7 @@ func (b *Handlers) KeyRotate(ctx context.Context, r api.KeyRequest, p api.Progre
 			select {
 			case <-time.After(membership.KeysFollow):
 			case <-ctx.Done():
-				return nil, &api.Error{Code: api.CodeTimeout, What: "the key rotation is incomplete", Why: "a rotation takes " + (2 * membership.KeysFollow).String(), Do: "run hanode key rotate again"}
+				return nil, &api.Error{Code: api.CodeTimeout, What: "the key rotation is incomplete", Why: "a rotation takes " + human.Duration(2*membership.KeysFollow), Do: "run hanode key rotate again"}
 			}
 		}
 	}
