@@ -103,5 +103,5 @@ func (b *Reporter) Newest(n int) []*api.Decision {
 	return out
 }
 
-// EventReverted is the kind of the event that reports such a change. Its object is the service.
+// EventReverted is the kind of the event that reports a spec change that the other site replaced with its older block. Its object is the service.
 const EventReverted = "spec-reverted"
