@@ -16,6 +16,8 @@ type Refusal struct {
 	Why  string
 	Do   string
 	Soon bool // a node that could take the service has just been started: the answer may be another one in a moment
+
+	NotInSync bool // the target is not in the in-sync set
 }
 
 func (r *Refusal) Error() string { return r.What + ": " + r.Why + "; " + r.Do }
@@ -148,7 +150,9 @@ func (v *View) Switchover(s *Service, to string) (*Member, *Refusal) {
 	}
 	why, _ := v.rank(s, m, to, 0)
 	if why != "" && s.Lock.MayHold(v.Group, lock.Holder{Node: m.No, Inc: m.Inc}) == lock.NotInSync {
-		return notNow(why, v.untilInSync(s, m))
+		_, refusal := notNow(why, v.untilInSync(s, m))
+		refusal.NotInSync = true
+		return nil, refusal
 	}
 	if why != "" {
 		return notNow(why, "wait until hanode status shows that the node is ready, or choose another node")

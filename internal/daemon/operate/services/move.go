@@ -206,6 +206,9 @@ func (b *Handlers) Failback(ctx context.Context, r api.MoveRequest, p api.Progre
 	for _, h := range homes {
 		one := r
 		one.Service, one.All, one.To = h.service, false, h.node
+		if err := b.awaitInSync(ctx, one, p); err != nil {
+			return nil, err
+		}
 		o, err := b.move(ctx, "failback", one, p)
 		if err != nil {
 			return nil, err
@@ -238,6 +241,24 @@ func (b *Handlers) Failback(ctx context.Context, r api.MoveRequest, p api.Progre
 		out.Text, out.Next = "failed back "+commit.ServiceList(names)+". "+out.Text, []string{"hanode status"}
 	}
 	return out, nil
+}
+
+// awaitInSync waits until the target of a failback is in sync, if the request asks for that. Any other obstacle ends the
+// wait, and the move reports it.
+func (b *Handlers) awaitInSync(ctx context.Context, r api.MoveRequest, p api.Progress) error {
+	done := func() bool {
+		refusal := b.moving(r.Service, r.To).refusal
+		return refusal == nil || !refusal.NotInSync || b.Commits.NoQuorum() != nil
+	}
+	if !r.WaitSync || done() {
+		return nil
+	}
+	commit.TellStep(p, "waiting until the replica of %s on %s is in sync", r.Service, r.To)
+	if b.News.Wait(ctx, done) {
+		return nil
+	}
+	return &api.Error{Code: api.CodeTimeout, What: r.Service + " has not failed back", Why: r.To + " is not in sync yet",
+		Do: "follow its progress with hanode volume status " + r.Service + ", then run the command again"}
 }
 
 // joinPlans makes one plan of the failbacks of several services, which move one after the other.

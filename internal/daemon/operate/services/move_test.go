@@ -82,6 +82,19 @@ func TestFailback(t *testing.T) {
 		Plan.Forecasts.Service=db > Plan.Forecasts.Service=web | Plan.Warnings~{db > Plan.Warnings~{web`)
 }
 
+func TestAFailbackCanWaitUntilItsTargetIsInSync(t *testing.T) {
+	try := suite(t, (*Handlers).Failback, Spec(Block("db", "b a", Volume)), onA, InSync("db", "a"), Timeout(time.Minute))
+	waiting := func(o api.Order) api.MoveRequest { return api.MoveRequest{Order: o, Service: "db", WaitSync: true} }
+	catchesUp := After(30*time.Second, InSync("db", "a", "b"))
+	try("without the flag", moveTo(Alice, ""), `refused~b is not in sync`, catchesUp)
+	try("catches up", waiting(Alice), `step~waiting until | call=move db to b failback`, catchesUp)
+	try("plan", waiting(Plan), `Plan.Order=failback of db, a to b | !call~move`, catchesUp)
+	try("already in sync", waiting(Alice), `!step~waiting until | call=move db to b failback`, InSync("db", "a", "b"))
+	try("stays behind", waiting(Alice), `timeout~b is not in sync yet | !call~move`)
+	try("is stopped meanwhile", waiting(Alice), `refused~is stopped`, After(time.Second, Stopped("db")))
+	try("no quorum", waiting(Alice), `no-quorum | !step~waiting until`, noQuorum)
+}
+
 func TestAConfirmedFailbackIsNotInvalidatedByItsOwnMoves(t *testing.T) {
 	try := Suite(t, paris, func(e *Env, r api.MoveRequest) (*api.Outcome, error) {
 		r.Base = e.Commits.Based(new(api.Plan)).Base
