@@ -34,7 +34,8 @@ func (c *Core) Observe(now cluster.Instant, out []uptime.Sample) (_ []uptime.Sam
 			continue
 		}
 		everywhere, holder := spec.Run == "everywhere", s.Lock.Holder.Node
-		sample := uptime.Sample{Service: s.Name, Epoch: uint64(s.Lock.Epoch), Granted: s.Since, Move: s.LastMove, Ready: readyAfter(c.st, s.LastMove)}
+		sample := uptime.Sample{Service: s.Name, Epoch: uint64(s.Lock.Epoch), Granted: s.Since, Move: s.LastMove}
+		sample.Ready, sample.Requested = describeMove(c.st, s.LastMove)
 		serving := c.findServer(v, s, everywhere, nodes, &sample)
 		switch {
 		case s.Lock.Ticket.Elsewhere():
@@ -75,11 +76,11 @@ func (c *Core) findServer(v *service, s *state.Service, everywhere bool, nodes [
 	return found
 }
 
-// readyAfter returns the measured outage of a move in milliseconds, or 0.
-func readyAfter(st *state.State, id uint64) int64 {
+// describeMove returns the measured outage of a move in milliseconds, or 0, and whether an operator requested the move.
+func describeMove(st *state.State, id uint64) (outage int64, requested bool) {
 	i := sort.Search(len(st.Decisions), func(i int) bool { return st.Decisions[i].ID >= id })
 	if i < len(st.Decisions) && st.Decisions[i].ID == id {
-		return st.Decisions[i].ReadyMs
+		return st.Decisions[i].ReadyMs, st.Decisions[i].OrderedBy != "policy"
 	}
-	return 0
+	return 0, false
 }

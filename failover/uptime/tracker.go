@@ -18,6 +18,8 @@ type Sample struct {
 	Granted int64  // when the epoch began
 	Move    uint64 // the decision behind the latest move
 	Ready   int64  // how long the service was unavailable during that move; 0: not measured yet
+
+	Requested bool // an operator requested that move
 }
 
 // Interval is the time between two observations.
@@ -49,7 +51,9 @@ type track struct {
 type startup struct {
 	from         int64
 	before, move uint64 // the latest move before it, and its own
-	ready, up    int64  // when it was first seen to be ready in the log, and to be up; 0: not yet
+	ready        int64  // when it was first seen to be ready in the log; 0: not yet
+	up           int64  // since when it has been up without a break; 0: it is not up
+	wasUp        bool
 }
 
 // idleSpell is a time without a quorum in which the service was not served in the epoch that this node knew.
@@ -154,15 +158,19 @@ func (k *track) followStart(now int64, s Sample) {
 		st.ready = cmp.Or(st.ready, now)
 	}
 	if s.State == Up {
-		st.up = cmp.Or(st.up, now)
+		st.up, st.wasUp = cmp.Or(st.up, now), true
+	} else {
+		st.up = 0
 	}
 	// The samples can miss the report of a failure. The log still shows that the service has moved, or that it had been ready.
 	// While it has never been up, the heartbeat that says so may still arrive.
 	moved, exited := s.Move != st.move, st.ready != 0 && now-st.ready >= catchUp
-	failed := s.Failed || moved && st.up == 0 || !moved && exited && st.up != 0 || now-st.from >= maxStartup
+	failedOver := moved && !s.Requested
+	failed := s.Failed || failedOver || !moved && exited && st.wasUp || now-st.from >= maxStartup
 	switch {
-	case s.State == Down && failed, s.State == Stopped && exited && st.up == 0:
+	case s.State == Down && failed, s.State == Up && failedOver, s.State == Stopped && exited && !st.wasUp:
 		k.change(st.from, k.at, Stopped, Down)
+		k.change(st.from, k.at, Up, Down) // a program that exits at once can be sampled while it runs
 		k.change(k.at, now, Unknown, Down)
 		k.start = nil
 	case s.State == Stopped, s.State == Unknown, moved, s.State == Up && now-st.up >= startedAfter:

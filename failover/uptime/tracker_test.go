@@ -49,7 +49,7 @@ func TestWhatCountsAsDowntime(t *testing.T) {
 		"a move has its measured length":               {[]step{{onB, 500}, {measured(30), 500}}, 30, 0, 0, 1},
 		"a slow stop is part of the move":              {[]step{{measured(4000), 1000}}, 4000, 0, 0, 1},
 		"a measurement does not hide earlier failures": {[]step{{down, 5000}, {measured(30), 1000}}, 5250, 0, 0, 1},
-		"a stop and a start are not an outage":         {[]step{{stopped, 2000}, {down, 5000}, {measured(5000), 1000}}, 0, 7250, 0, 0},
+		"a stop and a start are not an outage":         {[]step{{with(stopped, func(s *Sample) { s.Move = 1 }), 2000}, {down, 5000}, {measured(5000), 1000}}, 0, 7250, 0, 0},
 		"a start that fails is an outage":              {[]step{{stopped, 1000}, {down, 1000}, {with(down, func(s *Sample) { s.Failed = true }), 1000}, {onA, 1000}}, 2250, 1000, 0, 1},
 		"a late heartbeat does not fail a start":       {[]step{{stopped, 1000}, {with(down, func(s *Sample) { s.Ready = 5 }), 9000}, {onA, 1000}}, 0, 10_250, 0, 0},
 		"a start that hangs is an outage":              {[]step{{stopped, 1000}, {down, 70_000}, {onA, 1000}}, 70_250, 1000, 0, 1},
@@ -145,7 +145,9 @@ func TestAFailedStartIsAnOutageEvenIfTheSamplesMissTheFailure(t *testing.T) {
 		"it exits once it is ready":   {0, exited, 750},
 		"it is up for a moment":       {250, exited, 750},
 		"it fails after a good start": {10_000, failed, 3000},
-		"it is switched over at once": {250, moved, 3000},
+		"it is up, then fails over":   {250, moved, 750},
+		"it is up on the next node":   {0, onB, 1000},
+		"it is switched over at once": {250, with(moved, func(s *Sample) { s.Requested = true }), 3000},
 		"it is stopped as it starts":  {0, down, 11_000},
 	} {
 		w := new(watcher)
@@ -157,5 +159,18 @@ func TestAFailedStartIsAnOutageEvenIfTheSamplesMissTheFailure(t *testing.T) {
 		if got := w.Timeline("db").Sum(0, lastTime); got.Stopped != c.stopped {
 			t.Errorf("%s: %+v, want %d stopped", name, got, c.stopped)
 		}
+	}
+}
+
+func TestAStartThatIsUpOnlyForMomentsIsOneOutage(t *testing.T) {
+	w := new(watcher)
+	w.sees(stopped, 1000)
+	for range 4 {
+		w.sees(onA, 500)
+		w.sees(down, 500)
+	}
+	w.sees(with(down, func(s *Sample) { s.Failed = true }), 1000)
+	if got, want := w.Timeline("db").Sum(0, lastTime), (Totals{Down: 5000, Stopped: 750, Outages: 1, Longest: 5000}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
