@@ -19,6 +19,12 @@ import (
 // A node that did not answer in time is missing.
 type Views map[string]*api.SiteStatus
 
+// LacksQuorum reports whether nodes of a site have answered, and none of them has a quorum.
+func (s Views) LacksQuorum(site string) bool {
+	nodes := s.NodesAt(site)
+	return len(nodes) > 0 && !slices.ContainsFunc(nodes, func(node string) bool { return s[node].NoQuorumMs == 0 })
+}
+
 // NodesAt names the nodes of a site that have answered.
 func (s Views) NodesAt(site string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(s)), func(node string) bool { return s[node].Site != site })

@@ -39,3 +39,26 @@ func TestTheSecondSiteBelievesAnActiveNodeWithoutQuorum(t *testing.T) {
 		e.awaitStatus(e.x, "services[db].protection=degraded")
 	})
 }
+
+func TestCommandsOnAGroupAreRefusedWithoutAQuorum(t *testing.T) {
+	const inShop = `group = "shop"`
+	scenario(t, steps{running(block("db", "a b", inShop), block("web", "a b", inShop))}, func(e *env) {
+		e.Kill(e.b, e.w)
+		e.awaitStatus(e.a, "cluster.quorum=false")
+		began := time.Now()
+		for _, action := range []string{api.ActionStop, api.ActionStart, api.ActionRestart, api.ActionClear} {
+			expect(e, e.a, api.OpService, api.ServiceRequest{Service: "shop", Action: action}, needsQuorum...)
+		}
+		e.equal("the refusals were immediate", time.Since(began) < time.Second, true)
+	})
+}
+
+func TestASiteMoveNamesTheMissingQuorumOfTheOwner(t *testing.T) {
+	scenario(t, steps{linked, pinnedToB(toLyon)}, func(e *env) {
+		e.Partition([]*bubble.Machine{e.a}, []*bubble.Machine{e.b})
+		time.Sleep(10 * time.Second)
+		expect(e, e.x, api.OpSiteSwitchover, api.SiteMoveRequest{Service: "db", To: "lyon"},
+			append(fails(api.CodeNoQuorum, "paris owns the service and has no quorum"), "!error.do~recover")...)
+		e.equal("db runs on", e.RunsOn("db"), "b")
+	})
+}

@@ -1,6 +1,7 @@
 package services
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -26,7 +27,8 @@ func (b *Handlers) namedGroup(r api.ServiceRequest) []*cluster.ServiceSpec {
 
 // group starts, stops, restarts or clears all members of a group.
 func (b *Handlers) group(ctx context.Context, r api.ServiceRequest, members []*cluster.ServiceSpec, p api.Progress) (*api.Outcome, error) {
-	if err := b.Commits.CheckBase(ctx, r.Order); err != nil {
+	// Without a quorum, recordForAll would keep trying after an interruption, and act when the quorum returns.
+	if err := cmp.Or(b.Commits.CheckBase(ctx, r.Order), b.Commits.NoQuorum()); err != nil {
 		return nil, err
 	}
 	group, names := members[0].Group, cluster.NamesOf(members)

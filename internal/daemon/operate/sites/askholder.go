@@ -52,19 +52,22 @@ func (m *siteMove) askHolder(ctx context.Context) (*api.Outcome, error) {
 				fmt.Sprintf("upgrade hanode there and repeat the command. Alternatively, stop hanode on all nodes of %s, then run hanode site failover %s --i-have-verified-off=%[1]s", m.s.Holder, m.s.Name))
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, unlimitedCall)
+	asking, cancel := context.WithTimeout(ctx, unlimitedCall)
 	commit.TellStep(m.p, "asking %s to hand over %s", m.s.Holder, survey.Subject(m.s))
 	id := rand.Text()
 	var relaying sync.WaitGroup
-	relaying.Go(func() { m.relaySteps(ctx, id) })
+	relaying.Go(func() { m.relaySteps(asking, id) })
 	var far moves.RemoteOutcome
-	err := peers.CallOne(ctx, m.Sites, m.s.Holder, callMove, farMove{m.verb, m.r, id}, &far)
+	err := peers.CallOne(asking, m.Sites, m.s.Holder, callMove, farMove{m.verb, m.r, id}, &far)
 	cancel()
 	relaying.Wait()
 	switch {
 	case errors.Is(err, site.ErrUnreached):
 		return nil, &api.Error{Code: api.CodeUnreachable, What: m.what() + " did not complete", Why: m.s.Holder + " owns the service and is unreachable",
 			Do: fmt.Sprintf("check hanode site status. If %s is lost, run hanode site failover %s --plan", m.s.Holder, m.s.Name)}
+	case err != nil && m.survey(ctx).LacksQuorum(m.s.Holder):
+		return nil, &api.Error{Code: api.CodeNoQuorum, What: m.what() + " refused", Why: m.s.Holder + " owns the service and has no quorum",
+			Do: "run hanode status at " + m.s.Holder + ", and bring its unreachable members back online"}
 	case err != nil:
 		return nil, moves.SiteRefusal(m.what(), err)
 	case far.Err != nil:
