@@ -127,6 +127,17 @@ func TestOutputFollowsUntilTheUserScrollsBack(t *testing.T) {
 	d.sees("41 lines.", "following")
 }
 
+func TestTheSummaryNamesEachKindOfIncidentOnce(t *testing.T) {
+	f := apitest.New()
+	f.Do(func(s *api.Status) {
+		s.Alarms = nil
+		s.Incidents = []api.Incident{{ID: "I-1", Cause: api.CauseNode}, {ID: "I-2", Cause: api.CauseService}, {ID: "I-3", Cause: api.CauseNode}}
+	})
+	d := start(t, local(t, f))
+	d.sees("3 unacknowledged (press 3): node incident, service incident")
+	d.seesNo("service incident, node incident")
+}
+
 func TestAnIncidentIsExportedAndAcknowledged(t *testing.T) {
 	t.Chdir(t.TempDir())
 	f := apitest.New()

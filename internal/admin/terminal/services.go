@@ -121,10 +121,13 @@ func (f *frame) situation() []string {
 		texts = append(texts, ui.HeadOf(f.st).More...)
 	}
 	lines := f.limit(f.wrap(plain, strings.Join(texts, " ")), f.space/3-1)
-	var open []string
-	tone := warn
+	var kinds []string
+	open, tone := 0, warn
 	note := func(severity, name string) {
-		if open = append(open, name); severity == "crit" {
+		if open++; !slices.Contains(kinds, name) {
+			kinds = append(kinds, name)
+		}
+		if severity == "crit" {
 			tone = bad
 		}
 	}
@@ -138,8 +141,8 @@ func (f *frame) situation() []string {
 			note(a.Severity, a.Code)
 		}
 	}
-	if len(open) > 0 {
-		lines = append(lines, f.paint(tone, cutEnd(ui.Clean(fmt.Sprintf("%d unacknowledged (press 3): %s", len(open), strings.Join(slices.Compact(open), ", "))), f.Width)))
+	if open > 0 {
+		lines = append(lines, f.paint(tone, cutEnd(ui.Clean(fmt.Sprintf("%d unacknowledged (press 3): %s", open, strings.Join(kinds, ", "))), f.Width)))
 	}
 	return lines
 }
