@@ -80,7 +80,7 @@ func Run(ctx context.Context, o api.RunOptions) error {
 		return api.Errorf(api.CodeRefused, "%w", err) // by this exit status systemd knows that it need not start it again
 	case err != nil:
 		return err
-	case !n.again.Load():
+	case !n.WantsRestart():
 		return nil
 	}
 	return startAgain()
@@ -164,6 +164,9 @@ func Restore(_ context.Context, o api.RestoreOptions, _ api.Progress) (*api.Rest
 	}
 	return out, nil
 }
+
+// WantsRestart reports whether an operation has stopped the daemon so that a new process takes its place.
+func (n *Node) WantsRestart() bool { return n.again.Load() }
 
 // startAgain replaces this process by a fresh one of the same kind: what was locked in memory, opened and started belongs to the old cluster.
 func startAgain() error {

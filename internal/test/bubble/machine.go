@@ -39,6 +39,7 @@ type Machine struct {
 	open func() (run func(context.Context) error, err error)
 
 	// The current run of the daemon.
+	node                *node.Node // nil on a witness or an arbiter
 	member              *member.Member
 	onLate              func(late, ttl time.Duration)
 	power               context.Context // ends at PowerOff
@@ -172,8 +173,12 @@ func (m *Machine) openNode() (func(context.Context) error, error) {
 		Simulation: &node.Simulation{Cgroups: cgroup.Simulated(cgroups), Gate: packetGate{m}, Addresses: addresses{m},
 			NewMember: m.newMember, NewRunner: m.newRunner, NewReplica: m.newReplica,
 			EmbedRecorder: m.embedRecorder, LocalSpec: m.localSpec}})
+	m.node = n
 	return n.Run, err
 }
+
+// WantsRestart reports whether the daemon of a node has asked to be started again. The test does that with Start.
+func (m *Machine) WantsRestart() bool { return m.node.WantsRestart() }
 
 func (m *Machine) openWitness() (func(context.Context) error, error) {
 	dir, err := member.OpenDir(m.StateDir)

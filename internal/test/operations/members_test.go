@@ -93,6 +93,7 @@ var memberRows = map[string]row{
 		effect:   func(e *env) bool { return !e.a.Up() || e.a.State().MemberByName("a") == nil },
 		then: func(e *env) {
 			e.Must(e.a.AwaitExit())
+			e.equal("the daemon restarts", e.a.WantsRestart(), false)
 			e.awaitStatus(e.b, "!members.name=a", "members[c].vote=true", "services[db].protection=protected")
 		},
 		noQuorum: needsQuorum,
@@ -124,6 +125,7 @@ var memberRows = map[string]row{
 		success: want{"text~restarting as the only member"},
 		effect:  func(e *env) bool { time.Sleep(5 * time.Second); return !e.a.Up() },
 		then: func(e *env) {
+			e.equal("the daemon restarts", e.a.WantsRestart(), true)
 			e.a.Start()
 			e.awaitStatus(e.a, "cluster.quorum=true", "cluster.votes.total=1", "!members.name=b", "services[db].active=a")
 		},

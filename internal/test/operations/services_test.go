@@ -43,13 +43,16 @@ var serviceRows = map[string]row{
 	},
 	"switchover": {
 		given:   steps{db(withVIP)},
-		request: moveDB,
+		request: api.MoveRequest{Order: api.Order{Reason: "new kernel"}, Service: "db"},
 		refusals: []refusal{{api.MoveRequest{Service: "nope"}, noService}, {api.MoveRequest{Service: "db", To: "w"}, notFound("w is not a node of db")},
 			{api.MoveRequest{Order: stale, Service: "db"}, moved}},
-		plan:     want{"plan.order~a to b"},
-		success:  want{"from=a", "to=b", "epoch=2", "decision~D-"},
-		effect:   func(e *env) bool { return e.RunsOn("db") == "b" && e.b.Answers(address) && !e.a.Answers(address) },
-		then:     func(e *env) { e.equal("graceful stops", len(e.Calls("stop")), 1) },
+		plan:    want{"plan.order~a to b"},
+		success: want{"from=a", "to=b", "epoch=2", "decision~D-"},
+		effect:  func(e *env) bool { return e.RunsOn("db") == "b" && e.b.Answers(address) && !e.a.Answers(address) },
+		then: func(e *env) {
+			e.equal("graceful stops", len(e.Calls("stop")), 1)
+			await(e, e.a, api.OpDecisions, 0, "reason=new kernel")
+		},
 		noQuorum: needsQuorum,
 	},
 	"failover": {
