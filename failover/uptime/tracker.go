@@ -173,6 +173,9 @@ func (k *track) followStart(now int64, s Sample) {
 		k.change(st.from, k.at, Up, Down) // a program that exits at once can be sampled while it runs
 		k.change(k.at, now, Unknown, Down)
 		k.start = nil
+	case moved && s.Requested && k.last.State == Stopped: // the start has not failed, and the outage of the move begins here
+		k.change(k.at, now, Unknown, Stopped)
+		k.start = nil
 	case s.State == Stopped, s.State == Unknown, moved, s.State == Up && now-st.up >= startedAfter:
 		k.start = nil
 	}

@@ -148,6 +148,7 @@ func TestAFailedStartIsAnOutageEvenIfTheSamplesMissTheFailure(t *testing.T) {
 		"it is up, then fails over":   {250, moved, 750},
 		"it is up on the next node":   {0, onB, 1000},
 		"it is switched over at once": {250, with(moved, func(s *Sample) { s.Requested = true }), 3000},
+		"it moves before it is up":    {0, with(moved, func(s *Sample) { s.Requested = true }), 3000},
 		"it is stopped as it starts":  {0, down, 11_000},
 	} {
 		w := new(watcher)
