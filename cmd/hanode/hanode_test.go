@@ -201,6 +201,17 @@ func TestAnOrderThatTakesTooLongIsExitStatus5(t *testing.T) {
 	})
 }
 
+func TestAPlanThatTakesTooLongSaysThatNothingWasChanged(t *testing.T) {
+	slow := request{call: func(_ context.Context, _ api.Order, p api.Progress) (*api.Outcome, error) {
+		p(api.Step{Text: "waiting for a"})
+		return nil, api.AsError(context.DeadlineExceeded)
+	}}
+	_, err := new(env).plan(t.Context(), order{do: slow})
+	if api.ExitStatus(err) != 5 || !strings.Contains(err.Error(), "nothing was changed (last step: waiting for a)") {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestStatusWithADeadDaemonShowsTheLastKnownState(t *testing.T) {
 	w := newWorld(t)
 	w.dead = unreachable()

@@ -216,7 +216,12 @@ func (e *env) showPlan(ctx context.Context, o order) error {
 func (e *env) plan(ctx context.Context, o order) (*api.Plan, error) {
 	req := o.flags.order()
 	req.Plan = true
-	out, err := o.do.call(ctx, req, func(api.Step) {})
+	last := ""
+	out, err := o.do.call(ctx, req, func(s api.Step) { last = " (last step: " + s.Text + ")" })
+	if errors.Is(err, context.DeadlineExceeded) {
+		return nil, &api.Error{Code: api.CodeTimeout, What: "timed out after " + o.flags.timeout.String(),
+			Why: "the plan was not ready, and nothing was changed" + last, Do: "check hanode status, or repeat the command with a longer --timeout"}
+	}
 	if err != nil {
 		return nil, err
 	}
