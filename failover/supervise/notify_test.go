@@ -110,7 +110,7 @@ func barrier(socket, message string) error {
 
 func TestAProcessThatAsksForRoleSignalsAfterItsPromotionIsSignaled(t *testing.T) {
 	self, _ := os.Executable()
-	spec := hot(`trap 'echo promoted' USR1; trap '"$0" notify ` + signalsEnv + `=1' HUP; echo $NOTIFY_SOCKET; ` + forever)
+	spec := hot(`trap 'echo promoted' USR1; trap '"$0" notify ` + signalsEnv + `=1' ALRM; echo $NOTIFY_SOCKET; ` + forever)
 	spec.Start = append(spec.Start, self)
 	w := newWorld(t, nil, spec)
 	w.start(Standby)
@@ -120,6 +120,6 @@ func TestAProcessThatAsksForRoleSignalsAfterItsPromotionIsSignaled(t *testing.T)
 	if p.Status != "" || p.PID <= 1 {
 		t.Fatalf("the process is %+v", p)
 	}
-	must(t, syscall.Kill(p.PID, syscall.SIGHUP))
+	must(t, syscall.Kill(p.PID, syscall.SIGALRM)) // not SIGHUP, which a shell cannot trap under nohup
 	w.line("p: promoted")
 }
