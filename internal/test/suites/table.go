@@ -35,8 +35,8 @@ const (
 
 // table lists every long suite and benchmark: kind, name, duration, purpose, needs and steps.
 var table = []entry{
-	{suite, "timing", "40 min", "Every time bound of make test and make test-cluster",
-		"the packages in .ci/run, postgresql, rsync, resource-agents",
+	{suite, "timing", "20 min", "Every time bound of make test and make test-cluster",
+		"the packages in .ci/run, postgresql, rsync, resource-agents, monitoring-plugins-basic",
 		[]step{{expand: timingSteps}}},
 	{suite, "long", "7 min", "The slowest tests of real daemons", "nginx, nftables", []step{
 		{env: "HANODE_LONG=1", packages: lab, timeout: "45m", run: "CopiesAreVerified|TenThousandCalls|AForecastComes|" +
@@ -49,7 +49,7 @@ var table = []entry{
 		{env: untimed + fixedSeed + "HANODE_MUTATIONS=${MUTATIONS:-all}", packages: "./internal/test/mutation", timeout: "3h"}}},
 
 	// Compatibility
-	{suite, "upgrade", "30 min", "Rolling upgrades and mixed clusters with every release", history + ", " + containers,
+	{suite, "upgrade", "15 min", "Rolling upgrades and mixed clusters with every release", history + ", " + containers,
 		slices.Concat(resyncUpgrade, []step{
 			// GetsAnArchive and OfAnEarlierRelease set up their cluster with init --start, which 5eec390 lacks.
 			withRelease("5eec390", "AReleasedClusterIsUpgraded"),
