@@ -28,6 +28,8 @@ type source struct {
 	max   int              // the newest version of the stream that it speaks
 	mode  insync.Mode      // the strictest of its volumes: this copy's may be the ones of the next grant already
 
+	described replicaState // this replica's hello, on which the source's plan is based
+
 	// With copyRun.mu held.
 	begun   bool
 	ended   bool
@@ -81,9 +83,13 @@ type errRefused struct {
 
 func (e errRefused) Error() string { return e.why }
 
+func (s *standbyCopy) stateLocked() replicaState {
+	return replicaState{s.cfg.Journal.Last(), s.dirty || s.disk.state.Inconsistent || s.tries.GivenUp()}
+}
+
 // followSource is a session of the standby.
-func (s *standbyCopy) followSource(ctx context.Context, w *wire, peer *hello, relay cluster.MemberNo) error {
-	src := &source{wire: w, run: peer.Run, relay: relay, max: peer.Max, mode: peer.Mode, sourceWalks: sourceWalks{again: make(chan start, 1)}, turn: make(chan struct{}, 1), buf: make([]byte, 64<<10), hungUp: make(chan struct{})}
+func (s *standbyCopy) followSource(ctx context.Context, w *wire, described replicaState, peer *hello, relay cluster.MemberNo) error {
+	src := &source{wire: w, described: described, run: peer.Run, relay: relay, max: peer.Max, mode: peer.Mode, sourceWalks: sourceWalks{again: make(chan start, 1)}, turn: make(chan struct{}, 1), buf: make([]byte, 64<<10), hungUp: make(chan struct{})}
 	s.mu.Lock()
 	if old := s.source; old != nil {
 		old.conn.Close() // the source has made a new connection: the old one is dead
@@ -257,7 +263,7 @@ func (s *standbyCopy) begin(ctx context.Context, src *source, h head, st start, 
 	})
 	s.mu.Lock()
 	last, inconsistent := s.cfg.Journal.Last(), s.disk.state.Inconsistent || s.tries.GivenUp()
-	began := s.cfg.Now()
+	began, changed := s.cfg.Now(), s.stateLocked() != src.described
 	src.ownOrigin, src.firstCopy = s.disk.state.Origin, len(s.disk.state.History) == 0
 	src.start = st
 	src.full = src.full || s.uncleanAfterLocked(st.shared(), st.UncleanAt)
@@ -267,6 +273,9 @@ func (s *standbyCopy) begin(ctx context.Context, src *source, h head, st start, 
 	}
 	if st.Plan != insync.PlanResync && inconsistent || st.Plan == insync.PlanTail && st.Fork.Seq != last.Seq || st.Plan == insync.PlanRewind && st.Fork.Seq > last.Seq {
 		return fmt.Errorf("%w: plan %v at operation %d does not fit a replica whose last operation is %d", errFrame, st.Plan, st.Fork.Seq, last.Seq)
+	}
+	if changed { // another session came in between, and a resync would discard a replica that may be in sync by now
+		return errors.New("the source's plan is outdated, because this replica has changed since the connection was made")
 	}
 	if err := s.checkSharedRecord(h.epoch, &st); err != nil {
 		return err

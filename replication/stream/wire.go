@@ -165,6 +165,14 @@ type hello struct {
 	Detours   bool          `json:"detours,omitempty"`    // it may be sent to a neighbour
 	AsksRelay bool          `json:"asks_relay,omitempty"` // it was sent to this neighbour
 	Discards  bool          `json:"discards,omitempty"`   // an operator has given up its data
+
+	described replicaState // of this node's own hello; not sent
+}
+
+// replicaState is what a source's plan depends on, and what another session can change.
+type replicaState struct {
+	last  cluster.Position
+	dirty bool
 }
 
 // start is how the source goes on.
