@@ -84,7 +84,7 @@ type errRefused struct {
 func (e errRefused) Error() string { return e.why }
 
 func (s *standbyCopy) stateLocked() replicaState {
-	return replicaState{s.cfg.Journal.Last(), s.dirty || s.disk.state.Inconsistent || s.tries.GivenUp()}
+	return replicaState{s.sessions, s.cfg.Journal.Last(), s.dirty || s.disk.state.Inconsistent || s.tries.GivenUp()}
 }
 
 // followSource is a session of the standby.
@@ -274,12 +274,15 @@ func (s *standbyCopy) begin(ctx context.Context, src *source, h head, st start, 
 	if st.Plan != insync.PlanResync && inconsistent || st.Plan == insync.PlanTail && st.Fork.Seq != last.Seq || st.Plan == insync.PlanRewind && st.Fork.Seq > last.Seq {
 		return fmt.Errorf("%w: plan %v at operation %d does not fit a replica whose last operation is %d", errFrame, st.Plan, st.Fork.Seq, last.Seq)
 	}
-	if changed { // another session came in between, and a resync would discard a replica that may be in sync by now
+	if changed && st.Plan != insync.PlanTail { // another session came in between, and a resync would discard a replica that may be in sync by now
 		return errors.New("the source's plan is outdated, because this replica has changed since the connection was made")
 	}
 	if err := s.checkSharedRecord(h.epoch, &st); err != nil {
 		return err
 	}
+	s.mu.Lock()
+	s.sessions++
+	s.mu.Unlock()
 	if err := s.disk.store(func(x *journal.State) {
 		x.Epoch, x.Clean, x.Origin = max(x.Epoch, h.epoch), false, st.Origin
 		if !st.Bounded && !insync.SameAtFork(st.shared(), x.ExactFrom, st.ExactFrom) {

@@ -52,52 +52,39 @@ func (c delayedReplica) Close() error {
 }
 
 func TestADelayedStartDoesNotResyncAReplicaThatHasCaughtUpSince(t *testing.T) {
-	for name, x := range map[string]struct {
-		dirty  bool // otherwise it needs a resync because it is new
-		writes int64
-	}{"only its dirty mark has changed": {true, 0}, "only its position has changed": {false, 3}} {
-		t.Run(name, func(t *testing.T) {
-			g := newGroup(t, 2)
-			active, standby := g.nodes[0], g.nodes[1]
-			g.cutBetween(1, 2, !x.dirty)
-			g.lead(1)
-			if x.dirty {
-				g.awaitInSync(1, 2)
-				g.cutBetween(1, 2, true)
-			}
-			standby.stop()
-			g.degrade(2)
-			standby.dirty, standby.tweak = x.dirty, func(c *Config) { c.Checkpoint = time.Hour } // its journal keeps every record
-			standby.start()
+	g := newGroup(t, 2)
+	active, standby := g.nodes[0], g.nodes[1]
+	standby.stop()
+	standby.tweak = func(c *Config) { c.Checkpoint = time.Hour } // its journal keeps every record
+	standby.start()
+	g.cutBetween(1, 2, true) // only the test makes connections
+	g.lead(1)
 
-			line := &delayedLine{deliver: make(chan struct{})}
-			deliver := sync.OnceFunc(func() { close(line.deliver) })
-			defer deliver()
-			a, b := tcpPair()
-			active.s.AddConn(0, delayedSource{a, line})
-			standby.s.AddConn(0, delayedReplica{b, line})
-			eventually(t, "the source has ordered a resync", line.started.Load)
+	line := &delayedLine{deliver: make(chan struct{})}
+	deliver := sync.OnceFunc(func() { close(line.deliver) })
+	defer deliver()
+	a, b := tcpPair()
+	active.s.AddConn(0, delayedSource{a, line})
+	standby.s.AddConn(0, delayedReplica{b, line})
+	eventually(t, "the source has requested the first copy", line.started.Load)
 
-			g.cutBetween(1, 2, false)
-			g.dial(1, 2)
-			g.awaitInSync(1, 2)
-			for i := range x.writes {
-				if err := active.write(1, 1, i, "x"); err != nil {
-					t.Fatal(err)
-				}
-			}
-			g.sameTrees(1, 2)
-			active.stop()
-			deliver()
-			eventually(t, "the replica has closed the delayed connection", line.closed.Load)
-
-			standby.mu.Lock()
-			aside := standby.aside
-			standby.mu.Unlock()
-			if inconsistent := standby.s.Status().Inconsistent; inconsistent || len(aside) > 0 {
-				t.Fatalf("inconsistent: %v, saved as divergent: %v", inconsistent, aside)
-			}
-			g.lead(2)
-		})
+	a, b = tcpPair()
+	active.s.AddConn(0, a)
+	standby.s.AddConn(0, b)
+	g.awaitInSync(1, 2)
+	if err := active.write(1, 1, 0, "acknowledged"); err != nil {
+		t.Fatal(err)
 	}
+	g.sameTrees(1, 2)
+	active.stop()
+	deliver()
+	eventually(t, "the replica has closed the delayed connection", line.closed.Load)
+
+	standby.mu.Lock()
+	aside := standby.aside
+	standby.mu.Unlock()
+	if inconsistent := standby.s.Status().Inconsistent; inconsistent || len(aside) > 0 {
+		t.Fatalf("inconsistent: %v, saved as divergent: %v", inconsistent, aside)
+	}
+	g.lead(2)
 }

@@ -25,6 +25,7 @@ type standbyCopy struct {
 	standby  *insync.Standby // decides what may be accepted
 	promoted bool            // a promotion has begun
 	source   *source
+	sessions uint64 // how many have begun
 	trees    treeProgress
 	dirty    bool // the trees may hold more than the journal says
 	tries    insync.Tries

@@ -169,10 +169,11 @@ type hello struct {
 	described replicaState // of this node's own hello; not sent
 }
 
-// replicaState is what a source's plan depends on, and what another session can change.
+// replicaState shows whether a session has changed a replica. One that is already running can change last and dirty.
 type replicaState struct {
-	last  cluster.Position
-	dirty bool
+	sessions uint64 // that have begun
+	last     cluster.Position
+	dirty    bool
 }
 
 // start is how the source goes on.
