@@ -27,10 +27,10 @@ func start(t *testing.T, s *Service) (addr string, stop func()) {
 	done := make(chan error, 1)
 	go func() { done <- s.Run(ctx) }()
 	for end := time.Now().Add(tier.Timeout(5 * time.Second)); ; time.Sleep(time.Millisecond) {
-		if _, err := os.Stat(s.PIDFile); err == nil {
+		if pid, err := os.ReadFile(s.PIDFile); len(pid) > 0 { // the file is empty for a moment
 			break
 		} else if time.Now().After(end) {
-			t.Fatal(err)
+			t.Fatalf("the pid file was not written: %v", err)
 		}
 	}
 	return s.Listen, func() {
