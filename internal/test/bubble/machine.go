@@ -17,6 +17,7 @@ import (
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/uptime"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/daemon/arbiter"
@@ -214,6 +215,13 @@ func (m *Machine) State() *state.State {
 	s, err := state.Restore(member.Ask(m.member, func(c *decide.Core) []byte { return c.State().Snapshot() }))
 	m.w.Must(err)
 	return s
+}
+
+// Samples returns what the machine's availability history would record now.
+func (m *Machine) Samples() []uptime.Sample {
+	samples, _, _, err := m.member.Observe(nil)
+	m.w.Must(err)
+	return samples
 }
 
 // ClientOf returns the client with which this node calls another one. The caller closes it.

@@ -25,6 +25,20 @@ func TestAFailingCheckRestartsTheServiceAndThenMovesIt(t *testing.T) {
 	})
 }
 
+func TestTheAvailabilityHistoryLearnsWhetherAMoveWasRequested(t *testing.T) {
+	scenario(t, steps{db()}, func(e *env) {
+		requested := func() bool {
+			time.Sleep(time.Second) // every member applies the move
+			return e.b.Samples()[0].Requested
+		}
+		expect(e, e.a, api.OpSwitchover, moveDB)
+		e.equal("requested, after a switchover", requested(), true)
+		e.b.Break("db")
+		e.awaitStatus(e.b, "services[db].active=a", "services[db].state=active")
+		e.equal("requested, after a failover", requested(), false)
+	})
+}
+
 func TestAServiceWithoutAStandbyIsReportedDownUntilItIsRestarted(t *testing.T) {
 	restart := api.ServiceRequest{Service: "db", Action: api.ActionRestart}
 	scenario(t, steps{running(block("db", "a"))}, func(e *env) {
