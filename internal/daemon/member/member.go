@@ -122,19 +122,19 @@ type Member struct {
 	asOf     uint64                 // of the peers that the state directory had at the start
 	moves    atomic.Pointer[[]Move] // pending: see readdress.go
 
-	malformed atomic.Uint64
-	leaving   bool                                 // this member was removed; only on the loop
-	parted    map[cluster.MemberNo]cluster.Instant // until when others that were removed are talked to; only on the loop
-	leading   atomic.Bool
-	beat      raft.Beat
-	timing    atomic.Pointer[cluster.Timing] // in force; nil: the log has not told it yet
-	logTime   atomic.Int64
-	health    health
-	place     place
-	committed chan struct{}   // as leader: something was committed that followers act on
-	led       raft.State      // who leads, as Raft said last; only on the loop
-	startWall time.Time       // the wall clock when this daemon started,
-	startAt   cluster.Instant // at this instant
+	malformed  atomic.Uint64
+	leaving    bool                                 // this member was removed; only on the loop
+	parted     map[cluster.MemberNo]cluster.Instant // until when others that were removed are talked to; only on the loop
+	leading    atomic.Bool                          // what the core was told last; written only on the loop
+	beat       raft.Beat
+	timing     atomic.Pointer[cluster.Timing] // in force; nil: the log has not told it yet
+	logTime    atomic.Int64
+	health     health
+	place      place
+	committed  chan struct{}   // as leader: something was committed that followers act on
+	caughtUpIn uint64          // the last term in which this member, as leader, has waited for the log; only on the loop
+	startWall  time.Time       // the wall clock when this daemon started,
+	startAt    cluster.Instant // at this instant
 }
 
 // New opens the log and the port, and starts nothing.
@@ -433,7 +433,7 @@ func (m *Member) transfer(serverID string) {
 // onState follows the leadership. A new leader coordinates only after it has applied everything that was committed before.
 func (m *Member) onState(s raft.State) {
 	go func() {
-		if s.Mine && !m.leading.Load() {
+		if s.Mine {
 			ctx, cancel := context.WithTimeout(m.ctx, 2*time.Second)
 			err := m.group.Barrier(ctx)
 			cancel()
@@ -441,26 +441,22 @@ func (m *Member) onState(s raft.State) {
 				m.log.Info("elected leader, but cannot catch up with the log", "err", err)
 			}
 		}
-		now := m.group.State()
-		m.leading.Store(now.Mine)
-		m.loop.post(func() {
-			cur := m.group.State() // what came first may be posted last
-			switch {
-			case !cur.Mine || now.Mine && now.Term == cur.Term:
-				m.led = cur
-			case m.led.Mine && m.led.Term == cur.Term:
-				// it leads and has caught up: this is older news
-			default:
-				m.led = now // that it leads is told when it has caught up
-			}
-			m.tellLeader()
-		}, false)
+		m.loop.post(func() { m.updateLeader(s) }, false)
 	}()
 }
 
-// tellLeader tells the core who leads, by the name that Raft knows: the core finds the member when the log names it. Only on the loop.
-func (m *Member) tellLeader() {
-	m.loop.step(decide.Leadership{ServerID: m.led.Leader, Mine: m.led.Mine})
+// updateLeader runs on the loop after Raft has reported s. Reports can arrive in any order, so it uses Raft's current state.
+// The core gets the leader's name in Raft, and finds the member when the log names it.
+func (m *Member) updateLeader(s raft.State) {
+	now := m.group.State()
+	if s.Mine {
+		m.caughtUpIn = max(m.caughtUpIn, s.Term)
+	}
+	if now.Mine && now.Term != m.caughtUpIn {
+		now = raft.State{} // the report of this term follows its barrier
+	}
+	m.leading.Store(now.Mine)
+	m.loop.step(decide.Leadership{ServerID: now.Leader, Mine: now.Mine})
 }
 
 func (m *Member) onAlarm(a raft.Alarm) {

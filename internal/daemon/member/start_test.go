@@ -210,8 +210,14 @@ func TestANewLeaderCoordinatesOnlyAfterItHasAppliedTheOldLog(t *testing.T) {
 		}})
 		a.takeCalls()
 		a.run(a.m.Run)
-		eventually(t, "a leads", a.leads)
+		for deadline := time.Now().Add(time.Minute); !a.leads() && time.Now().Before(deadline); {
+			a.m.onState(raft.State{Running: true}) // the report of its candidacy can be handled at any time
+			time.Sleep(200 * time.Microsecond)
+		}
 		expect(t, "a led at the first entry", a.takeCalls(), "[false]")
+		a.m.onState(raft.State{Running: true})
+		synctest.Wait()
+		expect(t, "a leads after an outdated report", values(a.leads(), a.m.leading.Load()), "[true true]")
 	})
 }
 
