@@ -154,6 +154,7 @@ func (d *Dir) takeLock() error {
 // Close gives the lock back.
 func (d *Dir) Close() {
 	if d.lock != nil {
+		_ = syscall.Flock(int(d.lock.Fd()), syscall.LOCK_UN) // a child process shares the lock between its fork and its exec
 		d.lock.Close()
 	}
 }

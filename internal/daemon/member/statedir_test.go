@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/fstest"
 
@@ -179,15 +180,16 @@ func TestAStateDirectoryOpensOnlyWithADurableIncarnation(t *testing.T) {
 	dir := founder(t).dir
 	var last cluster.Incarnation
 	sysfault.Sweep{Skip: `node.key.next`}.Run(t, func(attempt sysfault.Attempt) {
-		attempt(func() error {
-			d, err := OpenDir(dir)
-			if err == nil {
-				expect(t, "the incarnation grows, and the boot is known", d.Inc > last && d.Boot != cluster.BootID{}, true)
-				last = d.Inc
-				d.Close()
-			}
+		var d *Dir
+		attempt(func() (err error) {
+			d, err = OpenDir(dir)
 			return err
 		})
+		if d != nil {
+			expect(t, "the incarnation grows, and the boot is known", d.Inc > last && d.Boot != cluster.BootID{}, true)
+			last = d.Inc
+			d.Close()
+		}
 		expect(t, "open files", sysfault.OpenFiles(dir), "[]")
 	})
 }
@@ -201,6 +203,19 @@ func TestAStateDirectoryIsNeverOverwritten(t *testing.T) {
 	expect(t, "fingerprint", values(Fingerprint(dir)), values(pki.FingerprintOf(id.CAs[0]), nil))
 	wantFailure(t, errOf(Fingerprint(t.TempDir())), "no such file")
 	wantFailure(t, (&Dir{Path: t.TempDir()}).SaveAddrs(at(1)), "not a state directory")
+}
+
+func TestAClosedStateDirectoryIsFreeWhileAChildStillHasItsDescriptor(t *testing.T) {
+	dir := founder(t).dir
+	d, err := OpenDir(dir)
+	must(t, err)
+	inherited, err := syscall.Dup(int(d.lock.Fd()))
+	must(t, err)
+	defer syscall.Close(inherited)
+	d.Close()
+	d, err = OpenDir(dir)
+	must(t, err)
+	d.Close()
 }
 
 func TestTheIncarnationFileKeepsItsFormat(t *testing.T) {
