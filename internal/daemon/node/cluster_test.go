@@ -125,13 +125,25 @@ func testLog(name string) *slog.Logger {
 
 func (tr *trio) data(name string) string { return filepath.Join(tr.dir, name) }
 
+// onFreePort calls open when the member's port is free. The members of a test share one process, so a socket that
+// one of them has closed stays bound while a child of another one is between its fork and its exec.
+func onFreePort[C, M any](t *testing.T, open func(C) (M, error), cfg C) (m M) {
+	t.Helper()
+	var err error
+	eventually(t, "the port is free", func() bool {
+		m, err = open(cfg)
+		return !errors.Is(err, syscall.EADDRINUSE)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return m
+}
+
 // start runs a node until the test ends.
 func (tr *trio) start(name string) *Node {
 	tr.t.Helper()
-	n, err := New(Config{DataDir: tr.data(name), Socket: filepath.Join(tr.dir, name+".sock"), Version: "test", Log: testLog(name), NoTracker: os.Getenv(noTracker) != ""})
-	if err != nil {
-		tr.t.Fatal(err)
-	}
+	n := onFreePort(tr.t, New, Config{DataDir: tr.data(name), Socket: filepath.Join(tr.dir, name+".sock"), Version: "test", Log: testLog(name), NoTracker: os.Getenv(noTracker) != ""})
 	tr.run(name, n.Run)
 	return n
 }
@@ -212,9 +224,7 @@ func newTrio(t *testing.T) *trio {
 		t.Fatal(err)
 	}
 	t.Cleanup(d.Close)
-	if tr.w, err = member.New(member.Config{Dir: d, Local: member.Nothing{}, Version: "test", Log: testLog("w"), Ballast: -1}); err != nil {
-		t.Fatal(err)
-	}
+	tr.w = onFreePort(t, member.New, member.Config{Dir: d, Local: member.Nothing{}, Version: "test", Log: testLog("w"), Ballast: -1})
 	tr.w.SetLocal(member.Nothing{Step: tr.w.StepNow})
 	tr.run("w", tr.w.Run)
 	eventually(t, "three votes, on both nodes", func() bool { return votes(tr.a) == 3 && votes(tr.b) == 3 })

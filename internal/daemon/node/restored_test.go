@@ -40,10 +40,7 @@ service "db" {
 // runs starts a node and returns how it is ended.
 func runs(t *testing.T, dir, name string) (n *Node, end func()) {
 	t.Helper()
-	n, err := New(Config{DataDir: filepath.Join(dir, name), Socket: filepath.Join(dir, name+".sock"), Version: "test", Log: testLog(name)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	n = onFreePort(t, New, Config{DataDir: filepath.Join(dir, name), Socket: filepath.Join(dir, name+".sock"), Version: "test", Log: testLog(name)})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- n.Run(ctx) }()
