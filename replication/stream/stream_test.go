@@ -412,7 +412,12 @@ func TestACopyThatIsOlderThanTheHistoryIsMadeAnew(t *testing.T) {
 	t.Parallel()
 	g := newGroup(t, 2)
 	a, b := g.nodes[0], g.nodes[1]
+	g.cutBetween(1, 2, true)
 	g.lead(1)
+	if err := a.write(1, 9, 0, "b's journal begins after this record"); err != nil {
+		t.Fatal(err)
+	}
+	g.cutBetween(1, 2, false)
 	g.awaitInSync(1, 2)
 	if err := a.write(1, 10, 0, "x"); err != nil {
 		t.Fatal(err)
