@@ -8,12 +8,15 @@
 // A test needs root only if its spec has a volume, because replicas use trusted extended attributes.
 //
 // Raft's timeouts and the order of goroutines are random. Wait for a state with Until, and assume no particular leader.
-// The seams are global, so tests must not run in parallel. The flag -daemon-log prints the logs of all daemons.
+// The seams are global, so tests must not run in parallel. A test that fails prints the logs of all daemons.
+// With the flag -daemon-log, every test does.
 package bubble
 
 import (
+	"bytes"
 	"context"
 	"flag"
+	"log/slog"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -53,6 +56,7 @@ type World struct {
 	Dir   string // replaces $DIR in specs
 	Level uint64 // the feature level of sites that are created from now on; 0: the highest
 
+	log      slog.Handler // of all daemons
 	net      *network
 	machines []*Machine
 
@@ -73,6 +77,10 @@ func Run(t *testing.T, f func(*World)) {
 		defer func() { skipped = t.Skipped() }()
 		w := &World{T: t, Dir: filepath.Join(dir, "srv"), net: newNetwork(), supervisors: map[*supervisor]bool{},
 			mounts: map[string]*mount{}, programs: map[string]func(Call) (int, string){}}
+		var logged bytes.Buffer
+		if w.log = slog.NewTextHandler(&logged, nil); *daemonLog {
+			w.log = slog.NewTextHandler(t.Output(), nil)
+		}
 		w.Must(os.Mkdir(w.Dir, 0o755))
 		boot := time.Now().Add(-time.Hour)
 		defer boottime.Simulate(func() cluster.Instant { return cluster.Instant(time.Since(boot)) })()
@@ -80,8 +88,13 @@ func Run(t *testing.T, f func(*World)) {
 		defer launch.Simulate(w.runProgram)()
 		defer volume.Simulate(w.mount)()
 		defer func() {
+			ended := time.Now()
 			w.Kill(w.machines...)
 			time.Sleep(Patience) // lets the last timeouts expire
+			// A rare failure is hard to repeat, because the order of events is not seeded.
+			if t.Failed() && logged.Len() > 0 {
+				t.Logf("the daemons' logs (powered off at %s):\n%s", ended.UTC().Format(time.TimeOnly), &logged)
+			}
 			if len(w.mounts) > 0 {
 				// Replication keeps channels in a sync.Pool, and the next bubble must not get them.
 				runtime.GC()

@@ -67,10 +67,8 @@ func roleOf(name string) cluster.Role {
 func (w *World) newMachine(name string) *Machine {
 	n := len(w.machines) + 1
 	m := &Machine{w: w, Name: name, Version: "1.0.0", Addr: netip.AddrFrom4([4]byte{127, 1, byte(n), 1}),
-		StateDir: filepath.Join(w.Dir, "..", fmt.Sprint(name, n)), log: slog.New(slog.DiscardHandler), broken: map[string]bool{}}
-	if *daemonLog {
-		m.log = slog.New(slog.NewTextHandler(w.Output(), nil)).With("on", name)
-	}
+		StateDir: filepath.Join(w.Dir, "..", fmt.Sprint(name, n)), broken: map[string]bool{}}
+	m.log = slog.New(w.log).With("on", name)
 	if m.open = m.openNode; roleOf(name) == cluster.RoleWitness {
 		m.open = m.openWitness
 	}
