@@ -42,11 +42,19 @@ func (g *Group) State() State {
 // one reader; others use OnState.
 func (g *Group) LeaderCh() <-chan State { return g.leaderCh }
 
-// publish tells of the state if it has changed.
-func (g *Group) publish() {
-	now := g.State()
+// Reported returns the State that OnState received last. Unlike with State, OnState is called whenever the result changes.
+// OnState itself must not call it.
+func (g *Group) Reported() State {
 	g.stateMu.Lock()
 	defer g.stateMu.Unlock()
+	return g.state
+}
+
+// publish tells of the state if it has changed.
+func (g *Group) publish() {
+	g.stateMu.Lock()
+	defer g.stateMu.Unlock()
+	now := g.State()
 	if now == g.state {
 		return
 	}

@@ -445,10 +445,10 @@ func (m *Member) onState(s raft.State) {
 	}()
 }
 
-// updateLeader runs on the loop after Raft has reported s. Reports can arrive in any order, so it uses Raft's current state.
+// updateLeader runs on the loop after Raft has reported s. Reports can arrive in any order, so it uses the newest one.
 // The core gets the leader's name in Raft, and finds the member when the log names it.
 func (m *Member) updateLeader(s raft.State) {
-	now := m.group.State()
+	now := m.group.Reported()
 	if s.Mine {
 		m.caughtUpIn = max(m.caughtUpIn, s.Term)
 	}
