@@ -48,9 +48,9 @@ func intercept(t testing.TB, f func(), decide func(call string) syscall.Errno) {
 	t.Helper()
 	// A raw system call occupies its processor while it waits, and cannot be stopped for a garbage collection.
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
-	if runtime.GOMAXPROCS(0) < 2 {
-		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
-	}
+	// This adds a processor for serve, and waits until the last cycle has ended completely. SetGCPercent waits only for
+	// its marking, and the rest of the cycle keeps a processor until all others have responded.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 1))
 	if callSite.Load() == 0 {
 		onThread(t, filter(0, unix.SYS_GETPRIORITY), func() { _, _ = syscall.Getpriority(unix.PRIO_PROCESS, 0) },
 			func(n *notification) syscall.Errno {

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // save replaces a file, optionally with a bug.
@@ -107,4 +109,24 @@ func TestSimulatedTimePasses(t *testing.T) {
 			t.Errorf("traced %q", calls)
 		}
 	})
+}
+
+var garbage []byte
+
+// socket is a raw system call. Now and then, a garbage collection is just ending when the interception begins.
+func TestRawCallsAreAnsweredWhileACollectionEnds(t *testing.T) {
+	for round := range tier.Size(50, 5000) {
+		t.Run("", func(t *testing.T) {
+			for range 1 + round%40 {
+				garbage = make([]byte, 64<<10)
+			}
+			err := Fail(t, "socket", func() error {
+				_, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_DGRAM, 0)
+				return err
+			})
+			if !Is(err) {
+				t.Errorf("got %v, want the injected error", err)
+			}
+		})
+	}
 }
