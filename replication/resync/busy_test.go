@@ -49,16 +49,21 @@ func (h *busy) compare(t *testing.T, carried func(), ahead func()) Report {
 }
 
 func comes(id FileID) replication.Op {
-	return replication.Op{Kind: replication.Create, Volume: 1, ID: id, Parent: 1, Name: "new", Mode: fileMode}
+	return replication.Op{Kind: replication.Create, Volume: 1, ID: id, Parent: 1, Name: "new", Mode: fileMode, Time: 1e9}
 }
 
 func goes(id FileID) replication.Op {
-	return replication.Op{Kind: replication.Unlink, Volume: 1, ID: id, Parent: 1, Name: "new"}
+	return replication.Op{Kind: replication.Unlink, Volume: 1, ID: id, Parent: 1, Name: "new", Time: 1e9}
 }
 
 func TestAFileThatComesAndGoesAllTheTimeIsNoDifference(t *testing.T) {
 	from, to := both(t)
 	h := &busy{a: from, b: to}
+	// This gives both directories the same mtime. Otherwise the directory would be checked again concurrently,
+	// and the calls for it could change the file in the middle of the file's own check.
+	for _, tr := range []*Tree{from, to} {
+		do(t, tr, comes(5999), goes(5999))
+	}
 	id := FileID(6000)
 	h.submit(comes(id))
 	h.carry(to, &h.to, 1)
