@@ -48,6 +48,6 @@ func syncFileSystem(path string) error {
 
 // mayDetach reports whether the journal may discard the data of large writes. An archive reads them from there.
 func (w *works) mayDetach() bool {
-	f, _ := w.known()
+	f := w.known()
 	return f.Bulk && !w.mayRewind()
 }

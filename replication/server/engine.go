@@ -46,6 +46,7 @@ type works struct {
 	asides    asides
 	feed      feed
 	promotion promotion
+	delivered delivered
 	disk      calls // on the journal and the trees
 
 	tenure    atomic.Pointer[cluster.Tenure] // in which operations may be done; nil: this copy does not lead, or does no more
@@ -57,7 +58,6 @@ type works struct {
 
 	mu      sync.Mutex
 	facts   cluster.Facts
-	news    chan struct{} // closed and replaced with each change of facts
 	wants   map[cluster.MemberNo]string
 	wantsAt cluster.Generation
 	dirty   bool // the host was rebooted since an unclean end, and this copy has not been compared since
@@ -79,7 +79,7 @@ func newWorks(h *host, s Start) (*works, error) {
 	if len(s.Volumes) == 0 || len(s.Volumes) > 255 {
 		return nil, errors.New("a service must have 1 to 255 volumes")
 	}
-	w := &works{h: h, start: s, news: make(chan struct{}), wants: map[cluster.MemberNo]string{}, paces: map[cluster.MemberNo]*taking{}, ended: make(chan struct{})}
+	w := &works{h: h, start: s, wants: map[cluster.MemberNo]string{}, paces: map[cluster.MemberNo]*taking{}, ended: make(chan struct{})}
 	w.copying.w, w.brake.free.L, w.farBrake.free.L = w, &w.brake.mu, &w.farBrake.mu
 	w.images = newImages(s.Volumes)
 	w.state = journal.StateFile{FS: disk.OS{}, Dir: s.Volumes[0].Backing}
@@ -279,8 +279,6 @@ func (w *works) SetFacts(f cluster.Facts) {
 		clear(w.wants)
 		w.wantsAt = f.Gen
 	}
-	close(w.news)
-	w.news = make(chan struct{})
 	w.mu.Unlock()
 	if t := w.tenure.Load(); t != nil {
 		w.follow(t, &f)
@@ -290,6 +288,7 @@ func (w *works) SetFacts(f cluster.Facts) {
 	w.stream.SetCompress(f.Compress)
 	w.stream.SetLines(far(&f, w.start.Self.Member))
 	w.stream.SetFacts(f)
+	w.delivered.set(f)
 }
 
 // follow goes on in the next epoch of the tenure that is led here, or ends with it. It says whether the tenure goes on.
@@ -315,26 +314,11 @@ func (w *works) follow(t *cluster.Tenure, f *cluster.Facts) bool {
 	return true
 }
 
-// known are the facts, and what is closed when they change.
-func (w *works) known() (cluster.Facts, <-chan struct{}) {
+// known returns the newest facts. The stream may not have them yet.
+func (w *works) known() cluster.Facts {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.facts, w.news
-}
-
-// saidHere waits until the log has said an epoch here: a takeover may be told of ahead of it.
-func saidHere(ctx context.Context, e cluster.Epoch, known func() (cluster.Facts, <-chan struct{})) (cluster.Facts, error) {
-	for {
-		f, news := known()
-		if f.Epoch >= e {
-			return f, nil
-		}
-		select {
-		case <-news:
-		case <-ctx.Done():
-			return f, fmt.Errorf("the cluster log on this node has not reached epoch %d: %w", e, ctx.Err())
-		}
-	}
+	return w.facts
 }
 
 // Lead is the promotion.
@@ -345,7 +329,7 @@ func (w *works) Lead(ctx context.Context, e cluster.Epoch) (Led, error) {
 		return w.openMounts(ctx)
 	}
 	began := time.Now()
-	f, err := saidHere(ctx, e, w.known)
+	f, err := w.delivered.awaitEpoch(ctx, e)
 	if err != nil {
 		return Led{}, err
 	}

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -112,6 +113,30 @@ func TestAPromotionWaitsForItsEpochAndHappensOnce(t *testing.T) {
 		led, err := a.lead()
 		wantErr(b, err, "already been active")
 		wantEqual(b, "spent", led.Spent, true)
+	})
+}
+
+func TestAPromotionWaitsUntilTheStreamHasItsEpoch(t *testing.T) {
+	simulate(t, func(b *testbed) {
+		// The stream reads the clock just before it takes new facts.
+		var onClock atomic.Pointer[func()]
+		clock := boottime
+		boottime = func() cluster.Instant {
+			if f := onClock.Swap(nil); f != nil {
+				(*f)()
+			}
+			return clock()
+		}
+		b.Cleanup(func() { boottime = clock })
+		a := b.a.open()
+		synctest.Wait()
+
+		early := make(chan error, 1)
+		onClock.Store(new(func() { early <- errOf(a.delivered.awaitEpoch(canceled(), 1)) }))
+		b.facts.Epoch, b.facts.Grant, b.facts.Holder = 1, 1, a.spec.Self
+		b.publish()
+		wantErr(b, <-early, "has not reached epoch 1")
+		b.must(errOf(a.delivered.awaitEpoch(canceled(), 1)))
 	})
 }
 

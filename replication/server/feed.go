@@ -83,13 +83,13 @@ const asyncMargin = 2 * time.Second
 
 // mayLag reports whether this is a connected standby for which the active node does not wait, and which does not know how far behind it is.
 func (w *works) mayLag(p *stream.Progress) bool {
-	f, _ := w.known()
+	f := w.known()
 	return !p.Leads && p.Reach == nil && p.Follows && (!f.InSync.Has(w.start.Self.Member) || f.MaxLag > 0)
 }
 
 // replicaAge returns how long ago this replica had every acknowledged write.
 func (w *works) replicaAge(p *stream.Progress) (age time.Duration, known bool) {
-	f, _ := w.known()
+	f := w.known()
 	inSync := f.InSync.Has(w.start.Self.Member)
 	switch {
 	case p.Leads:

@@ -213,7 +213,7 @@ func (w *works) growImage(o Order) error {
 
 // omitFromSet returns why a divergent set that begins in an epoch needs no copy of a volume's files, or "" if it does.
 func (w *works) omitFromSet(number uint8, epoch cluster.Epoch) string {
-	facts, _ := w.known()
+	facts := w.known()
 	if v := &w.start.Volumes[number-1]; v.Image() && !mayHaveSyncedWrites(v, &facts, epoch) {
 		return "the image was not copied, because no fsync had completed for these writes"
 	}

@@ -30,9 +30,10 @@ type regions struct {
 	// Of a service with volumes too: the last sequence of its files in the journal here.
 	files func() uint64
 
+	delivered delivered
+
 	mu    sync.Mutex
 	facts cluster.Facts
-	news  chan struct{}  // closed and replaced with each change of facts
 	said  map[int]spoken // by process id
 }
 
@@ -43,7 +44,7 @@ type spoken struct {
 }
 
 func newRegions(h *host, s Start) *regions {
-	return &regions{h: h, start: s, news: make(chan struct{}), ended: make(chan struct{}), said: map[int]spoken{}}
+	return &regions{h: h, start: s, ended: make(chan struct{}), said: map[int]spoken{}}
 }
 
 // Open opens the images and the applications' socket, as standby.
@@ -107,25 +108,24 @@ func (r *regions) SetFacts(f cluster.Facts) {
 	f = here(f)
 	r.mu.Lock()
 	r.facts = f
-	close(r.news)
-	r.news = make(chan struct{})
 	r.mu.Unlock()
 	r.server.SetFacts(f)
 	if f.Alone != 0 {
 		r.server.GoAlone()
 	}
+	r.delivered.set(f)
 }
 
-// known are the facts, and what is closed when they change.
-func (r *regions) known() (cluster.Facts, <-chan struct{}) {
+// known returns the newest facts. The memory server may not have them yet.
+func (r *regions) known() cluster.Facts {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.facts, r.news
+	return r.facts
 }
 
 // mayLead waits for the epoch in the log, and refuses it where images are missing that the log believes to be here, unless an operator has forced it.
 func (r *regions) mayLead(ctx context.Context, e cluster.Epoch) error {
-	f, err := saidHere(ctx, e, r.known)
+	f, err := r.delivered.awaitEpoch(ctx, e)
 	if err != nil || f.Forced == f.Grant {
 		return err
 	}

@@ -66,7 +66,7 @@ func (r *regions) dial(st *memory.Status, dialled map[cluster.MemberNo]time.Time
 			connected = connected.With(p.Member)
 		}
 	}
-	f, _ := r.known()
+	f := r.known()
 	for _, p := range f.Peers {
 		if connected.Has(p.Member) || time.Since(dialled[p.Member]) < dialAgain {
 			continue
@@ -85,7 +85,7 @@ func (r *regions) copies(st *memory.Status) []cluster.Copy {
 		return out
 	}
 	out = append(out, st.Peers...)
-	f, _ := r.known()
+	f := r.known()
 	for _, n := range f.Peers {
 		if !slices.ContainsFunc(out, func(c cluster.Copy) bool { return c.Member == n.Member }) {
 			out = append(out, cluster.Copy{Member: n.Member, State: "away"})

@@ -39,7 +39,7 @@ func (w *works) holdsPatch() bool { return patch.Held(w.trees[0]) }
 
 // mayRewind reports whether other replicas may get a patch from this one.
 func (w *works) mayRewind() bool {
-	f, _ := w.known()
+	f := w.known()
 	return f.Archived || w.start.Facts.Archived || f.Rewind.Number != 0 || w.holdsPatch()
 }
 
@@ -85,7 +85,7 @@ func (w *works) makeWritable() error {
 }
 
 func (w *works) rewind(ctx context.Context) ([]cluster.RewindResult, error) {
-	f, _ := w.known()
+	f := w.known()
 	p := patch.Promotion{Pending: f.Rewind, Report: w.reportRewind, Barrier: w.stream.Barrier, Progress: func() { w.promotion.steps.Add(1) },
 		Disk: func(bytes int64, change func() error) error {
 			w.promotion.steps.Add(1)
@@ -133,12 +133,12 @@ func (w *works) reportRewind(ctx context.Context, r cluster.RewindResult) error 
 			return err
 		}
 		w.h.event(message{Kind: kindRewound, Rewound: &r})
-		f, news := w.known()
+		f, changed := w.delivered.get()
 		if f.Rewind.Attempt != r.Attempt {
 			return nil
 		}
 		select {
-		case <-news:
+		case <-changed:
 		case <-time.After(reportAgain):
 		case <-ctx.Done():
 			return ctx.Err()
