@@ -76,7 +76,7 @@ const (
 func (c *Exchange) Run(ctx context.Context) error {
 	defer c.wg.Wait()
 	l := c.cfg.Listen()
-	defer context.AfterFunc(ctx, func() { l.Close() })()
+	defer l.Close()
 	c.wg.Go(func() { c.hear(ctx, l) })
 	var next <-chan time.Time
 	for {
