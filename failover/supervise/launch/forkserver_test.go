@@ -120,6 +120,7 @@ func TestAForkServerThatHangsDuringItsStartIsKilled(t *testing.T) {
 
 func TestOnlyTheForkServerItselfIsRealtime(t *testing.T) {
 	n := nursed(t)
+	rt.Calm(n.pid) // as if the daemon had been delayed after the fork
 	r, err := Run(t.Context(), program("cut", "-d ", "-f41", "/proc/self/stat"))
 	if err != nil || string(r.Output) != "0\n" {
 		t.Errorf("the program has the policy %q, %v", r.Output, err)

@@ -299,10 +299,13 @@ func runNursery() error {
 	_ = rt.Hurry(1)      // where it is refused, starts wait for a processor like everybody else
 	debug.FreeOSMemory() // each birth copies the tables of what is in memory
 	buf, oob := make([]byte, maxOrder+4096), make([]byte, unix.CmsgSpace(4*64))
-	for {
+	for first := true; ; first = false {
 		m, err := receive(conn, buf, oob)
 		if err != nil || m.size == 0 {
 			return err
+		}
+		if first {
+			_ = rt.Hurry(1) // the rt.Calm of a delayed daemon may have come after the call above
 		}
 		fds := received(oob[:m.control])
 		a := born{Errno: syscall.E2BIG}
