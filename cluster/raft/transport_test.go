@@ -5,11 +5,10 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	hraft "github.com/hashicorp/raft"
-
-	"github.com/hanode/hanode/internal/test/tier"
 )
 
 // cuttable is a stream layer whose dialled connections can be cut behind the transport's back, as a link that goes down does.
@@ -19,8 +18,8 @@ type cuttable struct {
 	conns []net.Conn
 }
 
-func (c *cuttable) Dial(to hraft.ServerAddress, d time.Duration) (net.Conn, error) {
-	conn, err := net.DialTimeout("tcp", string(to), d)
+func (c *cuttable) Dial(to hraft.ServerAddress, _ time.Duration) (net.Conn, error) {
+	conn, err := net.Dial("tcp", string(to))
 	if err == nil {
 		c.mu.Lock()
 		c.conns = append(c.conns, conn)
@@ -38,23 +37,33 @@ func (c *cuttable) cut() {
 	c.conns = nil
 }
 
+// Only a call that fails at once is repeated. The clock of synctest stands still while a goroutine waits for the network.
 func TestACallWhoseConnectionHadDiedIsRepeated(t *testing.T) {
+	synctest.Test(t, repeatCallOnDeadConnection)
+}
+
+func repeatCallOnDeadConnection(t *testing.T) {
 	mk := func() (*cuttable, transport) {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
 		s := &cuttable{Listener: l}
-		one := hraft.NewNetworkTransportWithConfig(&hraft.NetworkTransportConfig{Stream: s, MaxPool: 3, Timeout: tier.Timeout(time.Second), Logger: newHCLog(slog.New(slog.DiscardHandler))})
+		one := hraft.NewNetworkTransportWithConfig(&hraft.NetworkTransportConfig{Stream: s, MaxPool: 3, Logger: newHCLog(slog.New(slog.DiscardHandler))})
 		tr := transport{pool: 3, NetworkTransport: one, snapshots: one}
-		t.Cleanup(func() { tr.Close() })
+		t.Cleanup(func() { tr.Close(); s.cut() })
 		return s, tr
 	}
 	mine, a := mk()
 	theirs, b := mk()
 	go func() {
-		for rpc := range b.Consumer() {
-			rpc.Respond(&hraft.RequestVoteResponse{Granted: true}, nil)
+		for {
+			select {
+			case rpc := <-b.Consumer():
+				rpc.Respond(&hraft.RequestVoteResponse{Granted: true}, nil)
+			case <-t.Context().Done():
+				return
+			}
 		}
 	}()
 	to := hraft.ServerAddress(theirs.Listener.Addr().String())
