@@ -362,31 +362,33 @@ func (n *node) stop() {
 	j.Close()
 }
 
+// caughtUp proposes that a node is in sync. An active that has not yet noticed the end of a connection may still do so
+// for a node that the test has stopped or cut off, and removed. No leader would remove it again here, so the proposal is lost.
 func (g *group) caughtUp(r insync.Run, e cluster.Epoch, gen cluster.Generation) {
-	g.mu.Lock()
-	ok := !g.hold && g.svc.AddInSync(&g.grp, lock.InSync{Epoch: e, Gen: gen, Node: lock.Holder{Node: r.Member, Inc: r.Inc}}) == lock.Accepted
-	if ok {
-		g.snapshot()
-	}
-	again := g.degraded[r.Member]
-	g.mu.Unlock()
-	if !ok {
-		return
-	}
-	g.spread()
-	// An active that has not yet noticed the end of a connection adds a stopped node again. A real leader would then remove it again.
 	n := g.nodes[r.Member-1]
 	n.mu.Lock()
 	stopped := n.s == nil
 	n.mu.Unlock()
-	if again && stopped {
-		g.degrade(r.Member)
+	g.mu.Lock()
+	lost := g.hold || g.degraded[r.Member] && (stopped || g.cut[pairOf(r.Member, g.svc.Holder.Node)])
+	ok := !lost && g.svc.AddInSync(&g.grp, lock.InSync{Epoch: e, Gen: gen, Node: lock.Holder{Node: r.Member, Inc: r.Inc}}) == lock.Accepted
+	if ok {
+		g.snapshot()
+	}
+	g.mu.Unlock()
+	if ok {
+		g.spread()
 	}
 }
 
+func pairOf(a, b cluster.MemberNo) [2]cluster.MemberNo {
+	return [2]cluster.MemberNo{min(a, b), max(a, b)}
+}
+
 func (g *group) dial(from, to cluster.MemberNo) {
+	k := pairOf(from, to)
 	g.mu.Lock()
-	cut := g.cut[[2]cluster.MemberNo{min(from, to), max(from, to)}]
+	cut := g.cut[k]
 	g.mu.Unlock()
 	if cut {
 		return
@@ -397,7 +399,13 @@ func (g *group) dial(from, to cluster.MemberNo) {
 	}
 	a, b := pipe()
 	g.mu.Lock()
-	g.conns[a], g.conns[b] = [2]cluster.MemberNo{min(from, to), max(from, to)}, [2]cluster.MemberNo{min(from, to), max(from, to)}
+	if g.cut[k] { // while the connection was made
+		g.mu.Unlock()
+		a.Close()
+		b.Close()
+		return
+	}
+	g.conns[a], g.conns[b] = k, k
 	g.mu.Unlock()
 	for i, no := range []cluster.MemberNo{from, to} {
 		n := g.nodes[no-1]
@@ -414,7 +422,7 @@ func (g *group) dial(from, to cluster.MemberNo) {
 }
 
 func (g *group) cutBetween(a, b cluster.MemberNo, cut bool) {
-	k := [2]cluster.MemberNo{min(a, b), max(a, b)}
+	k := pairOf(a, b)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.cut[k] = cut
@@ -437,10 +445,12 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	}
 }
 
+// awaitInSync returns when the log lists exactly these nodes as in sync, and every node that is not frozen knows it.
 func (g *group) awaitInSync(nos ...cluster.MemberNo) {
 	g.t.Helper()
 	want := cluster.SetOf(nos...)
 	eventually(g.t, fmt.Sprintf("in sync: %v", nos), func() bool { return g.inSync() == want })
+	g.spread()
 }
 
 // write does what the file system does: submit, wait, apply, done.
