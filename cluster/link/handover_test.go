@@ -102,9 +102,7 @@ func TestAConnectionForAVolumeIsHandedOverWithItsFirstBytes(t *testing.T) {
 	if err := <-got; err != nil {
 		t.Error(err)
 	}
-	if n := b.e.Counters().HandOvers; n != 1 {
-		t.Errorf("%d hand-overs are counted, want 1", n)
-	}
+	within(t, 5*time.Second, "the hand-over is counted", func() bool { return b.e.Counters().HandOvers == 1 })
 }
 
 func TestAConnectionThatNoVolumeServerWantsIsClosed(t *testing.T) {
@@ -138,21 +136,28 @@ func TestOnlyTheTwoNamesOfAVolumeAreHandedOver(t *testing.T) {
 func TestAVolumesConnectionIsGivenUpWhenItsPathFailsAndAnotherWorks(t *testing.T) {
 	_, a, b := pair(t, twoLinks)
 	b.HandOver(func(r link.Raw) error { t.Cleanup(func() { r.Conn.Close() }); return nil })
+	for _, h := range []*host{a, b} {
+		h.SetBeat(tier.Timed(25*time.Millisecond, 500*time.Millisecond)) // a stall must not take a link down
+	}
 	rs := through(a, b)
 	keyedBoth(t, a, b)
 	within(t, 5*time.Second, "both paths are up", func() bool { return a.up(b.person) == 2 })
 	down := make(chan struct{}, 1)
-	dialStream(t, a, b, 7, func() { down <- struct{}{} })
+	failing, working := rs[0], rs[1]
+	if r := dialStream(t, a, b, 7, func() { down <- struct{}{} }); r.Conn.RemoteAddr().String() == working[1].addr.String() {
+		failing, working = working, failing // a slow connect has lost the race
+	}
 	forgotten := dialStream(t, a, b, 7, func() { t.Error("told of a connection that was forgotten") })
 	forgotten.Forget()
-	rs[0][0].cut(true)
-	rs[0][1].cut(true)
+	failing[0].cut(true)
+	failing[1].cut(true)
+	failing[1].tcp.Close()
 	select {
 	case <-down:
 	case <-time.After(tier.Hang):
 		t.Fatal("nobody was told")
 	}
-	if again := dialStream(t, a, b, 7, func() {}); again.Conn.RemoteAddr().String() != rs[1][1].addr.String() {
+	if again := dialStream(t, a, b, 7, func() {}); again.Conn.RemoteAddr().String() != working[1].addr.String() {
 		t.Errorf("dialled %v, and not the path that works", again.Conn.RemoteAddr())
 	}
 }
