@@ -12,15 +12,14 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
-
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/internal/base/pki"
+	"github.com/hanode/hanode/internal/test/leaktest"
 	"github.com/hanode/hanode/internal/test/tier"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { leaktest.Main(m) }
 
 // world is one cluster's authority and the machines that a test starts on loopback addresses.
 type world struct {

@@ -5,10 +5,9 @@ import (
 	"os"
 	"testing"
 
-	"go.uber.org/goleak"
-
 	"github.com/hanode/hanode/failover/supervise"
 	"github.com/hanode/hanode/failover/supervise/launch"
+	"github.com/hanode/hanode/internal/test/leaktest"
 )
 
 // The test binary is its own exec step.
@@ -17,5 +16,5 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, supervise.ExecChild(os.Args[2:]))
 		os.Exit(127)
 	}
-	goleak.VerifyTestMain(m)
+	leaktest.Main(m)
 }

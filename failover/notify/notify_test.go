@@ -15,12 +15,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"go.uber.org/goleak"
-
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/internal/base/rt"
+	"github.com/hanode/hanode/internal/test/leaktest"
 	"github.com/hanode/hanode/internal/test/tier"
 )
 
@@ -30,7 +29,7 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, launch.Child(os.Args[2:]))
 		os.Exit(127)
 	}
-	goleak.VerifyTestMain(m)
+	leaktest.Main(m)
 }
 
 func specOf(alerts ...cluster.AlertSpec) *cluster.Spec { return &cluster.Spec{Alerts: alerts} }

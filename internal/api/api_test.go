@@ -18,10 +18,9 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
-
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/apitest"
+	"github.com/hanode/hanode/internal/test/leaktest"
 	"github.com/hanode/hanode/internal/test/tier"
 )
 
@@ -29,7 +28,7 @@ func TestMain(m *testing.M) {
 	if sock := os.Getenv("API_TEST_ASK"); sock != "" {
 		os.Exit(askAs(sock))
 	}
-	goleak.VerifyTestMain(m)
+	leaktest.Main(m)
 }
 
 // serve runs a server on a fresh socket until the test ends.

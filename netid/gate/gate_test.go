@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
-	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/boottime"
+	"github.com/hanode/hanode/internal/test/leaktest"
 	"github.com/hanode/hanode/internal/test/tier"
 )
 
@@ -480,7 +480,7 @@ func TestAMachineWhereNoFormWorksIsToldTheReasonOfEach(t *testing.T) {
 func TestRunLeavesNothingBehind(t *testing.T) {
 	s := newSpace(t)
 	s.up(t, "lo")
-	before := goleak.IgnoreCurrent()
+	noLeak := leaktest.Goroutines(t)
 	s.must(t, "open and run", func() error {
 		g, err := Open(Config{Name: "test"})
 		if err != nil {
@@ -490,7 +490,7 @@ func TestRunLeavesNothingBehind(t *testing.T) {
 		defer cancel()
 		return errors.Join(g.Run(ctx), g.Remove())
 	})
-	goleak.VerifyNone(t, before)
+	noLeak()
 	mustBeClean(t, s)
 }
 

@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
-	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/leaktest"
 	"github.com/hanode/hanode/internal/test/nstest"
 	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/netid/arp"
@@ -455,7 +455,7 @@ func TestAChangedSpecTakesEffectWhileTheServiceIsActive(t *testing.T) {
 }
 
 func TestRunLeavesNothingBehindAndCanRunAgain(t *testing.T) {
-	before := goleak.IgnoreCurrent()
+	noLeak := leaktest.Goroutines(t)
 	_, ns := lan(t, 1)
 	a := keep(t, ns[0], Config{}, vip4(), vip6())
 	a.claim()
@@ -465,7 +465,7 @@ func TestRunLeavesNothingBehindAndCanRunAgain(t *testing.T) {
 		until(t, "the VIP is back", func() bool { return has(t, ns[0], "eth0", "10.0.0.50/24") })
 		stop()
 	}
-	goleak.VerifyNone(t, before)
+	noLeak()
 }
 
 // How long a takeover's Claim takes, with one VIP and with ten of each family.

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/internal/test/leaktest"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/tree"
 )
@@ -210,6 +210,7 @@ func TestProgressIsTold(t *testing.T) {
 
 // TestWhateverCutsTheChannelBothSidesEnd: an error, and no goroutine that stays.
 func TestWhateverCutsTheChannelBothSidesEnd(t *testing.T) {
+	noLeak := leaktest.Goroutines(t)
 	disk := scratch(t)
 	from := newTree(t, disk+"/a")
 	everything(t, from)
@@ -249,7 +250,7 @@ func TestWhateverCutsTheChannelBothSidesEnd(t *testing.T) {
 	if err := <-done; !errors.Is(err, context.Canceled) {
 		t.Error(err)
 	}
-	goleak.VerifyNone(t)
+	noLeak()
 }
 
 func TestFramesThatAreNoneAreRefused(t *testing.T) {
@@ -310,6 +311,7 @@ func FuzzParse(f *testing.F) {
 type half struct{ io.ReadWriter }
 
 func TestSeveralVolumesShareAChannelThatCannotBeClosed(t *testing.T) {
+	noLeak := leaktest.Goroutines(t)
 	disk := scratch(t)
 	var from, to Volumes
 	for _, n := range []string{"1", "2"} {
@@ -339,5 +341,5 @@ func TestSeveralVolumesShareAChannelThatCannotBeClosed(t *testing.T) {
 		t.Errorf("%d ends", ended)
 	}
 	b.Close()
-	goleak.VerifyNone(t)
+	noLeak()
 }

@@ -7,13 +7,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"go.uber.org/goleak"
-
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
+	"github.com/hanode/hanode/internal/test/leaktest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { leaktest.Main(m) }
 
 func trio(t testing.TB, seed uint64, names ...string) (*Network, []*Member) {
 	n := NewNetwork(seed)

@@ -1,4 +1,4 @@
-// Package leaktest fails a test that leaves file descriptors or mappings of memory files behind.
+// Package leaktest fails a test that leaves goroutines, file descriptors or mappings of memory files behind.
 package leaktest
 
 import (
