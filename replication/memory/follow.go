@@ -417,6 +417,10 @@ func (w *follower) commit(p *peer, h *wire.Head) error {
 		if full == nil {
 			full = w.fit(s, r, pt.Head.Size, pt.Head.Layout)
 		}
+		if full == nil && r.spec.Name == p.short {
+			// This image was in transit when its region was refused, and has taken the memory that refuse waits for.
+			defer p.conn.Close()
+		}
 		c.Regions = append(c.Regions, image.Region{Name: r.spec.Name, Full: pt.Full, Base: pt.Base, Head: pt.Head})
 	}
 	if full != nil {

@@ -47,8 +47,8 @@ func (w *follower) refuse(p *peer, e cluster.Epoch, region string, err error, ag
 	if errors.Is(err, image.ErrLayout) {
 		w.unread = true
 	}
-	if need > 0 && !p.short {
-		p.short = true
+	if need > 0 && p.short == "" {
+		p.short = region
 		p.s.wg.Go(func() {
 			t := time.NewTicker(lookForRoom)
 			defer t.Stop()

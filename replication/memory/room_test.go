@@ -1,15 +1,20 @@
 package memory_test
 
 import (
+	"bytes"
 	"errors"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/memory"
 	"github.com/hanode/hanode/replication/memory/region"
 )
@@ -132,21 +137,75 @@ func TestAStandbyWithoutMemoryForARegionIsLeftOutUntilItHasIt(t *testing.T) {
 	default:
 	}
 	free()
-	for in := false; !in; { // it asks for everything anew
-		select {
-		case <-a.dial:
-			<-b.dial
-			connect(t, a, b)
-		case m := <-a.caught:
-			in = m == b.no
-		}
-	}
+	reconnectUntilCaughtUp(t, a, b)
 	l.inSync = cluster.SetOf(a.no).With(b.no)
 	l.tell(a, b)
 	l.lead(t, b, a)
 	if r2 := open(t, dial(t, b), "calls", region.Options{Size: 4 << 20}); get(r2, 0) != 7 {
 		t.Errorf("it has %d", get(r2, 0))
 	}
+}
+
+// reconnectUntilCaughtUp replaces each connection that ends, until a proposes that b is in sync.
+func reconnectUntilCaughtUp(t *testing.T, a, b *member) {
+	t.Helper()
+	for hang := time.After(tier.Hang); ; {
+		select {
+		case <-a.dial:
+			<-b.dial
+			connect(t, a, b)
+		case m := <-a.caught:
+			if m == b.no {
+				return
+			}
+		case <-hang:
+			t.Fatalf("the standby does not catch up: %+v", a.Status().Peers)
+		}
+	}
+}
+
+// onRefusal calls a function before a refusal for lack of memory is written or delivered.
+type onRefusal struct {
+	net.Conn
+	call func()
+}
+
+func (c onRefusal) inspect(b []byte) {
+	if bytes.Contains(b, []byte("more is needed")) {
+		c.call()
+	}
+}
+
+func (c onRefusal) Write(b []byte) (int, error) {
+	c.inspect(b)
+	return c.Conn.Write(b)
+}
+
+func (c onRefusal) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.inspect(b[:n])
+	return n, err
+}
+
+func TestAStandbyCatchesUpWhenMemoryIsFreedWhileARefusedImageIsInTransit(t *testing.T) {
+	dir := small(t, "12m") // enough for the region, but not for as much again
+	a, b := start(t, 1, tmp(t)), start(t, 2, dir)
+	new(log).lead(t, a, b)
+	r := open(t, dial(t, a), "calls", region.Options{Size: 4 << 20})
+	put(r, 0, 7)
+	if err := r.Checkpoint(); err != nil {
+		t.Fatal(err)
+	}
+	free := fill(t, dir)
+	received := make(chan struct{})
+	deliver := sync.OnceFunc(func() { close(received) })
+	defer deliver()
+	x, y := ends(t)
+	a.AddConn(b.no, onRefusal{x, func() { <-received }})
+	b.AddConn(a.no, onRefusal{y, free})
+	within(t, "the standby has the image", func() bool { return memory.Newest(b.Status().Regions).Seq > 0 })
+	deliver()
+	reconnectUntilCaughtUp(t, a, b)
 }
 
 func TestAnImageThatIsGoneIsMissedUntilNobodyReliesOnIt(t *testing.T) {
