@@ -39,11 +39,12 @@ func TestTheWritesOfARepeatedTurnAreSavedAsADivergentSet(t *testing.T) {
 			g.lead(1)
 			a.mustWrite(7, "common")
 			g.sameTrees(1, 2)
-			fork := a.s.Last()
 
 			// The last record of the turn is the same both times, so its checksum reveals nothing.
+			var fork uint64
 			serve := func(data string) {
 				a.start()
+				fork = a.s.Last() // the cut may have added a record
 				g.lead(1)
 				a.mustWrite(8, data)
 				a.mustWrite(9, "last")
