@@ -109,7 +109,7 @@ func Unable(no cluster.ServiceNo, err error) decide.Health {
 func prepare(n Node, a decide.Prepare) {
 	done := decide.Drained{Service: a.Service, Epoch: a.Epoch, Try: a.Try}
 	switch s := n.Service(a.Service); {
-	case s.Ending != nil:
+	case s.Ending != nil, s.Runner != nil && !s.Runner.IsActive(): // a new runner is active only after Resume
 		done.Err = decide.ErrMadeAnew
 	case s.Runner != nil:
 		s.Runner.OrderPrepare(a)
