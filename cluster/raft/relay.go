@@ -139,9 +139,12 @@ func (r *Relay) exchange(ctx context.Context, c *relayConn, q relayRequest) (rel
 			return relayAnswer{}, err
 		}
 		// After the deadline is set: an end of ctx before it is seen here, a later one sets its own deadline.
-		stop := context.AfterFunc(ctx, func() { c.SetDeadline(time.Unix(1, 0)) })
+		interrupted := make(chan struct{})
+		stop := context.AfterFunc(ctx, func() { c.SetDeadline(time.Unix(1, 0)); close(interrupted) })
 		a, err := oneRound(c, q, sent)
-		stop()
+		if !stop() {
+			<-interrupted // otherwise that deadline could hit the next request on c
+		}
 		if err != nil || a.code != codeWorking {
 			return a, err
 		}

@@ -62,6 +62,37 @@ func TestAMemberThatIsSilentIsLeftBeforeAnythingIsSentToIt(t *testing.T) {
 	})
 }
 
+// lateInterrupt is a connection on which a deadline in the past takes 15 ms to be set.
+type lateInterrupt struct{ net.Conn }
+
+func (c lateInterrupt) SetDeadline(t time.Time) error {
+	if t.Before(time.Now()) {
+		time.Sleep(15 * time.Millisecond)
+	}
+	return c.Conn.SetDeadline(t)
+}
+
+func TestACanceledRequestDoesNotInterruptTheNextOne(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		client, server := linktest.Pipe()
+		defer client.Close()
+		go func() {
+			for _, err := readFrame(server); err == nil; _, err = readFrame(server) {
+				time.Sleep(10 * time.Millisecond)
+				server.Write(relayAnswer{code: codeUnknown}.encode())
+			}
+		}()
+		r, c := NewRelay(nil, 0), &relayConn{Conn: lateInterrupt{client}}
+		canceled, cancel := context.WithCancel(t.Context())
+		cancel()
+		for i, ctx := range []context.Context{canceled, t.Context()} {
+			if _, err := r.exchange(ctx, c, relayRequest{kind: relayAsk}); err != nil {
+				t.Fatalf("request %d: %v", i+1, err)
+			}
+		}
+	})
+}
+
 func FuzzRelayFrames(f *testing.F) {
 	f.Add(relayRequest{kind: relayPropose, hops: 2, millis: 5, data: []byte("x")}.encode())
 	f.Add(relayRequest{kind: relayAsk}.encode())
