@@ -126,6 +126,16 @@ func TestAMoveIsReadyOnlyAfterTheStopAndTheFlush(t *testing.T) {
 	}
 }
 
+func TestAMoveIsPreparedAgainIfItsRunnerIsBeingReplaced(t *testing.T) {
+	withRig(t, "", func(r *rig) {
+		r.serve()
+		r.ShutForGood()
+		if err := r.makeReadyToMove(r.t.Context(), orderPrepare{epoch: 1, stop: true}); !errors.Is(err, decide.ErrMadeAnew) {
+			r.t.Errorf("got %v, which aborts the move", err)
+		}
+	})
+}
+
 func TestAMoveInterruptsAStartThatHangs(t *testing.T) {
 	for _, call := range []string{"promote-data", "mount", "start-active"} {
 		withRig(t, "data disk", func(r *rig) {

@@ -25,7 +25,8 @@ func (s *Runner) stopUsing(ctx context.Context, stop func(context.Context) error
 // makeReadyToMove stops, in good order, what must not run on two nodes: everything cold; everything at all when the service is to stop.
 func (s *Runner) makeReadyToMove(ctx context.Context, o orderPrepare) error {
 	if !s.isCurrent(o.epoch) {
-		return errors.New("this node is no longer active")
+		// The core heeds this answer only while it holds the lease. The runner is then being replaced.
+		return fmt.Errorf("this node is no longer active, or %w", decide.ErrMadeAnew)
 	}
 	s.prepared = true
 	if !s.Spec().Hot() || o.stop {
