@@ -221,7 +221,7 @@ func (w *follower) define(p *peer, h *wire.Head) error {
 	if err != nil {
 		return w.refuse(p, h.Epoch, d.Name, err, false)
 	}
-	if err := w.fit(s, r, d.Size, d.Layout); err != nil {
+	if err := w.admit(p, r, d.Size, d.Layout); err != nil {
 		return w.refuse(p, h.Epoch, d.Name, err, false)
 	}
 	return nil
@@ -415,11 +415,7 @@ func (w *follower) commit(p *peer, h *wire.Head) error {
 			full, which = in.parts[pt.Region].full, r
 		}
 		if full == nil {
-			full = w.fit(s, r, pt.Head.Size, pt.Head.Layout)
-		}
-		if full == nil && r.spec.Name == p.short {
-			// This image was in transit when its region was refused, and has taken the memory that refuse waits for.
-			defer p.conn.Close()
+			full = w.admit(p, r, pt.Head.Size, pt.Head.Layout)
 		}
 		c.Regions = append(c.Regions, image.Region{Name: r.spec.Name, Full: pt.Full, Base: pt.Base, Head: pt.Head})
 	}

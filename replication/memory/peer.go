@@ -47,7 +47,8 @@ type peer struct {
 	eager *socket.Eager // below conn; nil: nobody but the reader reads
 	turn  sync.Mutex    // is held by who reads; taken before all others
 	call  chan struct{} // the reader is to come back
-	short string        // the first region of this connection for which this member lacked memory (follow.mu)
+	short bool          // this member lacks memory for what comes by it (follow.mu)
+	unfit []*region     // the regions that admit has refused for that reason (follow.mu)
 
 	head  [wire.FrameHeader]byte // used by the reading goroutine
 	table [wire.PagesFixed + wire.PageBlocks*store.EntrySize]byte

@@ -203,7 +203,7 @@ func TestAStandbyCatchesUpWhenMemoryIsFreedWhileARefusedImageIsInTransit(t *test
 	x, y := ends(t)
 	a.AddConn(b.no, onRefusal{x, func() { <-received }})
 	b.AddConn(a.no, onRefusal{y, free})
-	within(t, "the standby has the image", func() bool { return memory.Newest(b.Status().Regions).Seq > 0 })
+	within(t, "the standby has the image, or has disconnected", func() bool { return memory.Newest(b.Status().Regions).Seq > 0 || len(b.dial) > 0 })
 	deliver()
 	reconnectUntilCaughtUp(t, a, b)
 }
