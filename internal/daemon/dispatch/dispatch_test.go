@@ -34,7 +34,7 @@ func TestTheCoreGetsItsAnswersWithoutARunner(t *testing.T) {
 		{unmade, decide.Close{Service: 1, Epoch: 2}, decide.Shut{Service: 1, Epoch: 2}},
 		{ending, decide.Prepare{Service: 1}, decide.Drained{Service: 1, Err: decide.ErrMadeAnew}},
 		{Service{Runner: new(service.Runner)}, decide.Prepare{Service: 1}, decide.Drained{Service: 1, Err: decide.ErrMadeAnew}}, // before Resume
-		{ending, decide.Close{Service: 1}, "waits"}, // its processes may still run
+		{ending, decide.Close{Service: 1}, "waits"},                                                                             // its processes may still run
 		{ending, decide.Begin{}, nil},
 		{ending, decide.Extend{}, nil},
 		{ending, decide.Bumped{}, nil},
