@@ -299,6 +299,11 @@ func TestGoingAloneFreesTheWritersOfADeadStandby(t *testing.T) {
 		t.Fatal(r)
 	}
 	g.spread()
+	// Otherwise the record of the new generation would be sent from the journal, and the writes after it too.
+	if err := g.nodes[0].write(1, 10, 0, "in the new generation"); err != nil {
+		t.Fatal(err)
+	}
+	g.sameTrees(1, 2)
 	g.cutBetween(1, 2, true)
 	s := g.nodes[0].s
 	eventually(t, "the session has ended", func() bool { s.mu.Lock(); defer s.mu.Unlock(); return len(s.followers.all) == 0 })
