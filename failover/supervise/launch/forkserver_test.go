@@ -120,6 +120,12 @@ func TestAForkServerThatHangsDuringItsStartIsKilled(t *testing.T) {
 
 func TestOnlyTheForkServerItselfIsRealtime(t *testing.T) {
 	n := nursed(t)
+	// The server normally sets its class as it starts. The wait runs out if that is not permitted, or was undone already.
+	for end := time.Now().Add(time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
+		if policy, _, _ := rt.Policy(n.pid); policy != unix.SCHED_NORMAL {
+			break
+		}
+	}
 	rt.Calm(n.pid) // as if the daemon had been delayed after the fork
 	r, err := Run(t.Context(), program("cut", "-d ", "-f41", "/proc/self/stat"))
 	if err != nil || string(r.Output) != "0\n" {
