@@ -63,7 +63,7 @@ type Config struct {
 	// Admit says whether a process may use the socket; nil: only processes of this process's user.
 	Admit func(Peer) error
 	// FileSeq is the last sequence of the service's files that an application may have seen done, on the active; FilesHeld up to where the files are on this member.
-	// nil: no files.
+	// FilesHeld must not count the operations of this member's own tenure, which reuse the numbers of those that never arrived. nil: no files.
 	FileSeq, FilesHeld func() uint64
 
 	Events Events

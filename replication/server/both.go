@@ -32,7 +32,8 @@ func engineFor(h *host, s Start) (engine, error) {
 		return nil, err
 	}
 	b := &both{works: w, regions: newRegions(h, s), caught: map[cluster.MemberNo][parts]cluster.CaughtUp{}, copies: map[cluster.MemberNo][parts]cluster.Copy{}}
-	b.regions.files = func() uint64 { return w.stream.Last() }
+	b.regions.fileSeq = func() uint64 { return w.stream.Last() }
+	b.regions.filesHeld = func() uint64 { return w.stream.Inherited() }
 	h.both = b
 	return b, nil
 }

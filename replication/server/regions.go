@@ -27,8 +27,8 @@ type regions struct {
 	halt   context.CancelFunc
 	ended  chan struct{} // closed when the server's Serve has returned
 
-	// Of a service with volumes too: the last sequence of its files in the journal here.
-	files func() uint64
+	// FileSeq and FilesHeld of memory.Config; nil for a service without volumes.
+	fileSeq, filesHeld func() uint64
 
 	delivered delivered
 
@@ -51,7 +51,7 @@ func newRegions(h *host, s Start) *regions {
 func (r *regions) Open(ctx context.Context) (Ready, error) {
 	m := r.start.Memory
 	cfg := memory.Config{Cluster: r.start.Data, Service: r.start.Service, Self: r.start.Self, Dir: m.Images, Had: m.Had, Socket: m.Socket, SocketMode: 0o600,
-		SocketUID: m.Owner, Page: r.h.file, Admit: memory.OfService(r.start.Service, groupOf(r.start.Service), m.Users), FileSeq: r.files, FilesHeld: r.files, Log: r.h.log,
+		SocketUID: m.Owner, Page: r.h.file, Admit: memory.OfService(r.start.Service, groupOf(r.start.Service), m.Users), FileSeq: r.fileSeq, FilesHeld: r.filesHeld, Log: r.h.log,
 		Events: memory.Events{CaughtUp: r.caughtUp, HigherEpoch: func(e cluster.Epoch) { r.event(message{Kind: kindHigher, Epoch: e}) }, Health: r.health, Ready: r.ready}}
 	if m.Owner < 0 { // several users: the kernel says who is at the other end
 		cfg.SocketMode, cfg.SocketUID = 0o666, 0

@@ -99,3 +99,14 @@ func (s *Stream) Last() uint64 {
 	}
 	return s.cfg.Journal.Last().Seq
 }
+
+// Inherited is the sequence number up to which this replica has the operations of earlier active nodes. It stops at a promotion, because
+// the new tenure reuses the numbers of the operations that never arrived.
+func (s *Stream) Inherited() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.promotedAfter != nil {
+		return *s.promotedAfter
+	}
+	return s.cfg.Journal.Last().Seq
+}

@@ -33,8 +33,9 @@ type Stream struct {
 	running   chan struct{} // closed when Run has begun
 
 	// With mu held.
-	conns   map[net.Conn]struct{}
-	closing bool
+	conns         map[net.Conn]struct{}
+	closing       bool
+	promotedAfter *uint64 // the last operation before the promotion; nil until then
 }
 
 // New makes the stream of a copy. Nothing runs before Run.

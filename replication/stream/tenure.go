@@ -79,6 +79,7 @@ func (s *Stream) ready(epoch cluster.Epoch) error {
 		s.active.Fence("another epoch was granted in the meantime")
 		return errors.Join(errDeposed, s.failed)
 	}
+	s.promotedAfter = &last
 	s.log.beginLocked(epoch, gen, last)
 	s.followers.beginLocked(last)
 	s.active.Durable(s.cfg.Journal.Durable())
