@@ -221,8 +221,11 @@ func (w *follower) define(p *peer, h *wire.Head) error {
 	if err != nil {
 		return w.refuse(p, h.Epoch, d.Name, err, false)
 	}
-	if err := w.admit(p, r, d.Size, d.Layout); err != nil {
+	if err := w.fit(s, r, d.Size, d.Layout); err != nil {
 		return w.refuse(p, h.Epoch, d.Name, err, false)
+	}
+	if p.lacks[d.Name] != nil { // it fits now, and only a new connection ends the refusal
+		p.conn.Close()
 	}
 	return nil
 }
@@ -286,7 +289,7 @@ func (w *follower) arriving(p *peer, h *wire.Head) (*arriving, error) {
 	}
 	a := in.parts[h.Region]
 	if a == nil {
-		a = &arriving{r: r}
+		a = &arriving{r: r, full: p.lacks[r.spec.Name]}
 		if a.buf, err = w.buffer(p.s, r); err != nil {
 			return nil, err
 		}
@@ -407,7 +410,7 @@ func (w *follower) commit(p *peer, h *wire.Head) error {
 			return err
 		}
 		if a := in.parts[pt.Region]; a == nil {
-			in.parts[pt.Region] = &arriving{r: r}
+			in.parts[pt.Region] = &arriving{r: r, full: p.lacks[r.spec.Name]}
 		} else if !moment && a.full == nil && uint32(len(a.entries)) != pt.Blocks {
 			return fmt.Errorf("%w: image %d of region %s declares %d blocks, but %d were received", wire.ErrFrame, pt.Head.Number, r.spec.Name, pt.Blocks, len(a.entries))
 		}
@@ -415,7 +418,7 @@ func (w *follower) commit(p *peer, h *wire.Head) error {
 			full, which = in.parts[pt.Region].full, r
 		}
 		if full == nil {
-			full = w.admit(p, r, pt.Head.Size, pt.Head.Layout)
+			full = w.fit(s, r, pt.Head.Size, pt.Head.Layout)
 		}
 		c.Regions = append(c.Regions, image.Region{Name: r.spec.Name, Full: pt.Full, Base: pt.Base, Head: pt.Head})
 	}

@@ -47,8 +47,10 @@ type peer struct {
 	eager *socket.Eager // below conn; nil: nobody but the reader reads
 	turn  sync.Mutex    // is held by who reads; taken before all others
 	call  chan struct{} // the reader is to come back
-	short bool          // this member lacks memory for what comes by it (follow.mu)
-	unfit []*region     // the regions that admit has refused for that reason (follow.mu)
+
+	// lacks holds the regions that were refused for lack of memory (follow.mu). Their images that were in transit are refused too,
+	// because they would take the memory that refuse waits for.
+	lacks map[string]error
 
 	head  [wire.FrameHeader]byte // used by the reading goroutine
 	table [wire.PagesFixed + wire.PageBlocks*store.EntrySize]byte

@@ -3,7 +3,6 @@ package memory
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -48,8 +47,8 @@ func (w *follower) refuse(p *peer, e cluster.Epoch, region string, err error, ag
 	if errors.Is(err, image.ErrLayout) {
 		w.unread = true
 	}
-	if need > 0 && !p.short {
-		p.short = true
+	if need > 0 && p.lacks == nil {
+		p.lacks = map[string]error{}
 		p.s.wg.Go(func() {
 			t := time.NewTicker(lookForRoom)
 			defer t.Stop()
@@ -66,20 +65,10 @@ func (w *follower) refuse(p *peer, e cluster.Epoch, region string, err error, ag
 			}
 		})
 	}
-	return p.sendJSON(wire.PeerRefuse, e, wire.Refusal{Epoch: e, Region: region, Again: again && need == 0 && !errors.Is(err, image.ErrLayout), Text: err.Error()})
-}
-
-// admit allocates a region for an image of the active node (w.mu is held). An image that was in transit when its region
-// was refused may fit after all. It then takes the memory that refuse waits for, so the connection is closed here.
-func (w *follower) admit(p *peer, r *region, size uint64, layout uint32) error {
-	err := w.fit(p.s, r, size, layout)
-	switch refused := slices.Contains(p.unfit, r); {
-	case err == nil && refused:
-		p.conn.Close()
-	case store.Lacks(err) > 0 && !refused:
-		p.unfit = append(p.unfit, r)
+	if need > 0 {
+		p.lacks[region] = err
 	}
-	return err
+	return p.sendJSON(wire.PeerRefuse, e, wire.Refusal{Epoch: e, Region: region, Again: again && need == 0 && !errors.Is(err, image.ErrLayout), Text: err.Error()})
 }
 
 // lookForRoom is how often a standby looks for the memory that it lacked.

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -204,6 +205,37 @@ func TestAStandbyCatchesUpWhenMemoryIsFreedWhileARefusedImageIsInTransit(t *test
 	a.AddConn(b.no, onRefusal{x, func() { <-received }})
 	b.AddConn(a.no, onRefusal{y, free})
 	within(t, "the standby has the image, or has disconnected", func() bool { return memory.Newest(b.Status().Regions).Seq > 0 || len(b.dial) > 0 })
+	deliver()
+	reconnectUntilCaughtUp(t, a, b)
+}
+
+func TestAStandbyCatchesUpWhenOnlyItsReceiveBufferWasTooSmall(t *testing.T) {
+	dir := small(t, "12600k") // enough for the region and two buffers of its size, and little more
+	a, b := start(t, 1, tmp(t)), start(t, 2, dir)
+	new(log).lead(t, a, b)
+	r := open(t, dial(t, a), "calls", region.Options{Size: 4 << 20})
+	rewrite := func(v uint64) {
+		for i := range 1024 {
+			put(r, i*4096, v+uint64(i))
+		}
+		if err := r.Checkpoint(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	rewrite(1)
+	other := filepath.Join(dir, "other")
+	if err := os.WriteFile(other, make([]byte, 3900<<10), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	var refusals atomic.Int32
+	sent := make(chan struct{})
+	deliver := sync.OnceFunc(func() { close(sent) })
+	defer deliver()
+	x, y := ends(t)
+	a.AddConn(b.no, onRefusal{x, func() { <-sent }})
+	b.AddConn(a.no, onRefusal{y, func() { os.Remove(other); refusals.Add(1) }})
+	within(t, "the first image is refused", func() bool { return refusals.Load() > 0 })
+	rewrite(5000) // the active does not know of the refusal yet
 	deliver()
 	reconnectUntilCaughtUp(t, a, b)
 }
