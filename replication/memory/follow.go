@@ -1,6 +1,7 @@
 package memory
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -290,8 +291,10 @@ func (w *follower) arriving(p *peer, h *wire.Head) (*arriving, error) {
 	a := in.parts[h.Region]
 	if a == nil {
 		a = &arriving{r: r, full: p.lacks[r.spec.Name]}
-		if a.buf, err = w.buffer(p.s, r); err != nil {
-			return nil, err
+		if a.full == nil { // recycling an unused buffer would shrink it, which looks as if memory had been freed
+			if a.buf, err = w.buffer(p.s, r); err != nil {
+				return nil, err
+			}
 		}
 		in.parts[h.Region] = a
 	}
@@ -410,12 +413,12 @@ func (w *follower) commit(p *peer, h *wire.Head) error {
 			return err
 		}
 		if a := in.parts[pt.Region]; a == nil {
-			in.parts[pt.Region] = &arriving{r: r, full: p.lacks[r.spec.Name]}
+			in.parts[pt.Region] = &arriving{r: r}
 		} else if !moment && a.full == nil && uint32(len(a.entries)) != pt.Blocks {
 			return fmt.Errorf("%w: image %d of region %s declares %d blocks, but %d were received", wire.ErrFrame, pt.Head.Number, r.spec.Name, pt.Blocks, len(a.entries))
 		}
 		if full == nil {
-			full, which = in.parts[pt.Region].full, r
+			full, which = cmp.Or(in.parts[pt.Region].full, p.lacks[r.spec.Name]), r
 		}
 		if full == nil {
 			full = w.fit(s, r, pt.Head.Size, pt.Head.Layout)

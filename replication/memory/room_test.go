@@ -234,7 +234,8 @@ func TestAStandbyCatchesUpWhenOnlyItsReceiveBufferWasTooSmall(t *testing.T) {
 	x, y := ends(t)
 	a.AddConn(b.no, onRefusal{x, func() { <-sent }})
 	b.AddConn(a.no, onRefusal{y, func() { os.Remove(other); refusals.Add(1) }})
-	within(t, "the first image is refused", func() bool { return refusals.Load() > 0 })
+	within(t, "the first image is refused, or its transfer times out", func() bool { return refusals.Load() > 0 || len(b.dial) > 0 })
+	os.Remove(other)
 	rewrite(5000) // the active does not know of the refusal yet
 	deliver()
 	reconnectUntilCaughtUp(t, a, b)
