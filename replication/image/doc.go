@@ -9,7 +9,7 @@
 //
 // # The helper process
 //
-// Mounting, freezing and growing wait in the kernel for the volume server. If one of its own threads waited there, a SIGKILL could not close /dev/fuse, and
+// Mounting, freezing, growing and syncing wait in the kernel for the volume server. If one of its own threads waited there, a SIGKILL could not close /dev/fuse, and
 // the thread would wait forever. These steps therefore run in a helper process.
 //
 // The volume server keeps an O_PATH descriptor of the file system until it exits. The kernel closes /dev/fuse before it processes an unmount that is caused

@@ -29,10 +29,11 @@ const (
 type action string
 
 const (
-	actionMount  action = "mount"
-	actionFreeze action = "freeze"
-	actionThaw   action = "thaw"
-	actionGrow   action = "grow"
+	actionMount     action = "mount"
+	actionFreeze    action = "freeze"
+	actionThaw      action = "thaw"
+	actionGrow      action = "grow"
+	actionSyncError action = "sync-error"
 )
 
 // request is the helper's argument.
@@ -72,8 +73,11 @@ func Helper(argument string) int {
 }
 
 func (r *request) run() (Mounted, error) {
-	if r.Action == actionMount {
+	switch r.Action {
+	case actionMount:
 		return r.mount()
+	case actionSyncError:
+		return Mounted{}, syncErrorFlag()
 	}
 	root, err := reopen(rootFD)
 	if err != nil {
@@ -266,6 +270,22 @@ func (r *request) showRoot() error {
 		return os.NewSyscallError("umount", err)
 	}
 	return os.NewSyscallError("move_mount", unix.MoveMount(root, "", unix.AT_FDCWD, r.Path, unix.MOVE_MOUNT_F_EMPTY_PATH))
+}
+
+// syncErrorFlag waits until the kernel has marked the image as having errors, and then until the mark is replicated.
+func syncErrorFlag() error {
+	file, err := os.OpenFile(inVolume(FileName), os.O_RDONLY|unix.O_DIRECT, 0)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	for ; ; time.Sleep(10 * time.Millisecond) {
+		if super, err := readSuperblock(file); err != nil {
+			return err
+		} else if super.hasErrors {
+			return file.Sync()
+		}
+	}
 }
 
 // check repairs what e2fsck can repair without asking, and describes the result. A file system that still has errors is mounted anyway, as Linux does at boot.

@@ -128,9 +128,29 @@ func (m *Image) Check() (covers bool, err error) {
 		return true, fmt.Errorf("another process unmounted the image on %s, or mounted something on top of it", m.config.Path)
 	}
 	if now := errorCount(ours.Source); now != errorsAtMount && now != "" {
+		m.awaitErrorFlag()
 		return true, fmt.Errorf("the file system in the image on %s has errors; see the kernel log", m.config.Path)
 	}
 	return true, nil
+}
+
+// errorFlagWait bounds how long a failover is delayed for the error flag.
+const errorFlagWait = 10 * time.Second
+
+// awaitErrorFlag lets the kernel finish recording an error. It counts the error before it writes the superblock, and if the tenure ended in between,
+// the next promotion would not run e2fsck. The tenure must end whatever the outcome.
+func (m *Image) awaitErrorFlag() {
+	m.mu.Lock()
+	h, err := m.startLocked(request{Action: actionSyncError, Config: m.config})
+	m.mu.Unlock()
+	if err != nil {
+		return
+	}
+	select {
+	case <-h.replied:
+	case <-m.aborted.Done():
+	case <-time.After(errorFlagWait):
+	}
 }
 
 // Usage returns nil if the image is not mounted. It performs no I/O.

@@ -213,8 +213,8 @@ func TestDataIsNeverFormattedOrHiddenByAnImage(t *testing.T) {
 	}
 }
 
-func TestAnImageWithErrorsFailsOverAndIsChecked(t *testing.T) {
-	t.Parallel()
+// promoteDamagedImage promotes a node whose image has a damaged file f, which the kernel has not noticed yet.
+func promoteDamagedImage(t *testing.T) (*crashWorld, *crashNode) {
 	w, a, b := quietImage(t)
 	mustDo(t, writeSynced(a.base+"/mnt/f", []byte("synced"), 0), a.srv.Drain(t.Context()))
 	w.fence(a)
@@ -229,16 +229,59 @@ func TestAnImageWithErrorsFailsOverAndIsChecked(t *testing.T) {
 	}
 	w.start(b)
 	w.promote(b, false)
+	return w, b
+}
+
+// wantRepair waits until errors end the tenure of a node, and checks that its next promotion repairs them.
+func (w *crashWorld) wantRepair(n *crashNode) {
+	w.t.Helper()
+	w.awaitFailure(n, "has errors")
+	w.start(n)
+	w.promote(n, false)
+	if !strings.Contains(strings.Join(w.led.Images, ""), "e2fsck repaired it") {
+		w.t.Errorf("the promotion reported %q", w.led.Images)
+	}
+	w.fsck(n)
+}
+
+func TestAnImageWithErrorsFailsOverAndIsChecked(t *testing.T) {
+	t.Parallel()
+	w, b := promoteDamagedImage(t)
 	if _, err := os.Stat(b.base + "/mnt/f"); err == nil {
 		t.Fatal("the kernel did not notice the damage")
 	}
-	w.awaitFailure(b, "has errors")
-	w.start(b)
-	w.promote(b, false)
-	if !strings.Contains(strings.Join(w.led.Images, ""), "e2fsck repaired it") {
-		t.Errorf("the promotion reported %q", w.led.Images)
-	}
-	w.fsck(b)
+	w.wantRepair(b)
+}
+
+// The kernel counts an error before it writes the superblock. The test widens that interval by covering the counter.
+func TestTheTenureOfAnImageLastsUntilItsErrorIsRecorded(t *testing.T) {
+	t.Parallel()
+	w, b := promoteDamagedImage(t)
+	var root unix.Stat_t
+	mustDo(t, unix.Stat(b.base+"/mnt", &root))
+	device, err := os.Readlink(fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(root.Dev), unix.Minor(root.Dev)))
+	counter, one := "/sys/fs/ext4/"+filepath.Base(device)+"/errors_count", t.TempDir()+"/one"
+	mustDo(t, err, os.WriteFile(one, []byte("1\n"), 0o600), unix.Mount(one, counter, "", unix.MS_BIND, ""))
+	within(t, "the server has read the counter", func() bool {
+		select {
+		case <-b.srv.Done():
+			return true
+		default:
+			return hasProcess(`"sync-error"`, b.base+"/mnt")
+		}
+	})
+	_ = unix.Unmount(counter, unix.MNT_DETACH) // it is gone if the server has exited
+	_, _ = os.Stat(b.base + "/mnt/f")
+	w.wantRepair(b)
+}
+
+// hasProcess reports whether the command line of some process contains both texts.
+func hasProcess(first, second string) bool {
+	files, _ := filepath.Glob("/proc/[0-9]*/cmdline")
+	return slices.ContainsFunc(files, func(file string) bool {
+		line, _ := os.ReadFile(file)
+		return bytes.Contains(line, []byte(first)) && bytes.Contains(line, []byte(second))
+	})
 }
 
 func TestAnImageThatIsUnmountedEndsTheTenure(t *testing.T) {
