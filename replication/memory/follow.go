@@ -49,6 +49,7 @@ type incoming struct {
 	p      *peer
 	tx     uint64
 	epoch  cluster.Epoch
+	tenure cluster.Epoch // of the sender
 	moment bool
 	parts  map[uint32]*arriving
 	commit []wire.CommitPart
@@ -150,6 +151,7 @@ func (s *Server) judge(p *peer, e cluster.Epoch) (why string, err error) {
 		switch {
 		case v == insync.Accept:
 			s.stb.Stored(e)
+			p.tenure = s.act.Facts().Grant
 			return "", nil
 		case v != insync.Later:
 			return why, nil
@@ -403,7 +405,7 @@ func (w *follower) commit(p *peer, h *wire.Head) error {
 		return err
 	}
 	delete(w.open, arrival{p, h.Tx})
-	in.commit, in.moment, in.epoch = parts, moment, h.Epoch
+	in.commit, in.moment, in.epoch, in.tenure = parts, moment, h.Epoch, p.tenure
 	c := image.Complete{ID: h.Tx, Epoch: h.Epoch, Moment: moment}
 	var full error // why one of the regions cannot be held
 	var which *region
@@ -517,7 +519,7 @@ func (w *follower) keep(s *Server, in *incoming) error {
 	}
 	lineage := make([]bool, len(regs)) // the message log there continues
 	for i, r := range regs {
-		lineage[i] = !in.moment || r.img.Head().Epoch == in.epoch && r.img.Log().Last() >= in.commit[i].Head.LogSeq
+		lineage[i] = !in.moment || image.KeepsLog(r.img.Head(), in.commit[i].Head, r.img.LogTenure(), in.tenure)
 	}
 	err := s.store.Commit(changes, func() {
 		in.p.sendFrame(&wire.Frame{Kind: wire.PeerAck, Epoch: in.epoch, Tx: in.tx})
@@ -528,6 +530,9 @@ func (w *follower) keep(s *Server, in *incoming) error {
 	for i, r := range regs {
 		if !lineage[i] {
 			r.img.Log().Reset(in.commit[i].Head.LogSeq)
+		}
+		if in.moment {
+			r.img.SetLogTenure(in.tenure)
 		}
 		r.noteView(in.commit[i].Full, changes[i].Entries)
 	}

@@ -52,6 +52,8 @@ type peer struct {
 	// because they would take the memory that refuse waits for.
 	lacks map[string]error
 
+	tenure cluster.Epoch // the Grant epoch of the member, once it is followed; used by the reading goroutine
+
 	head  [wire.FrameHeader]byte // used by the reading goroutine
 	table [wire.PagesFixed + wire.PageBlocks*store.EntrySize]byte
 

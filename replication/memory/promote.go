@@ -105,7 +105,7 @@ func (s *Server) promote(e cluster.Epoch) (left []string, err error) {
 	err = w.use(s, usable)
 	records := map[*region]int{}
 	for _, c := range rest {
-		if rec := w.waiting[c.ID].record; rec != nil {
+		if rec := w.waiting[c.ID].record; rec != nil && !rec.r.hasRecord(w.waiting[c.ID].tx) { // a catch-up repeats records
 			records[rec.r]++
 		}
 		for _, r := range c.Regions {

@@ -47,6 +47,13 @@ func (w *follower) record(p *peer, h *wire.Head) error {
 	return w.use(s, usable)
 }
 
+// hasRecord reports whether the message log of a defined region has reached a sequence number.
+func (r *region) hasRecord(seq uint64) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return seq <= r.img.Log().Last()
+}
+
 // keepRecord adds a record to its log, and acknowledges it (w.mu is held).
 func (w *follower) keepRecord(_ *Server, in *incoming) error {
 	r := in.record.r

@@ -21,6 +21,7 @@ import (
 //	  16  8  hash of the identity
 //	  24  8  most bytes that the region may have
 //	 512  8  up to where the service's files were when the newest record of the message log was made
+//	 520  8  the tenure in which the message log last caught up; 0: not recorded
 //	1024  8  counter: the head in slot counter & 1 is valid
 //	1088 128 slot 0: nine 64-bit words and their CRC-32C
 //	1216 128 slot 1
@@ -28,6 +29,7 @@ import (
 const (
 	imageMagic = "HMemImg1"
 	filesOff   = 512
+	tenureOff  = 520
 	counterOff = 1024
 	slotOff    = 1088
 	slotSize   = 128
@@ -206,6 +208,7 @@ func (s *Store) Resize(name string, most uint64) error {
 	}
 	r.setHead(old.head)
 	r.NoteFiles(atomic.LoadUint64(word(old.mem, filesOff)))
+	r.SetLogTenure(old.LogTenure())
 	r.log.close()
 	os.Remove(r.log.path)
 	r.log, old.log = old.log, nil
@@ -230,6 +233,16 @@ func (r *Region) Files() uint64 {
 
 // NoteFiles is called with each record of the message log.
 func (r *Region) NoteFiles(seq uint64) { atomic.StoreUint64(word(r.mem, filesOff), seq) }
+
+// LogTenure is the Grant epoch of the active node with whose message log this one last caught up, or 0.
+func (r *Region) LogTenure() cluster.Epoch {
+	return cluster.Epoch(atomic.LoadUint64(word(r.mem, tenureOff)))
+}
+
+// SetLogTenure must be called only after the records of other tenures have been dropped.
+func (r *Region) SetLogTenure(grant cluster.Epoch) {
+	atomic.StoreUint64(word(r.mem, tenureOff), uint64(grant))
+}
 
 // Rebase says that image and records go with the files as they are, at this sequence.
 func (r *Region) Rebase(files uint64) {

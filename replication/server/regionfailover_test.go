@@ -13,6 +13,18 @@ import (
 	memorywire "github.com/hanode/hanode/replication/memory/wire"
 )
 
+// pairWithRegion is pair for a service with a region, whose writes to files do not wait for the standby.
+func (b *testbed) pairWithRegion() (active, standby *testNode) {
+	b.addRegions()
+	b.a.spec.Volumes[0].Mode, b.b.spec.Volumes[0].Mode = "sync-on-fsync", "sync-on-fsync"
+	return b.pair()
+}
+
+func (b *testbed) dropFileTraffic() {
+	b.links[link.Stream].lossy.Store(true)
+	b.links[link.Stream].peer.lossy.Store(true)
+}
+
 // regionApp is an application that has opened the region of addRegions.
 type regionApp struct {
 	bed    *testbed
@@ -21,12 +33,14 @@ type regionApp struct {
 	files  []*os.File // the deadline page, the region's memory and its staging memory
 }
 
-func (n *testNode) openRegion() *regionApp {
+func (n *testNode) openRegion() *regionApp { return n.openRegionWith(0) }
+
+func (n *testNode) openRegionWith(flags uint32) *regionApp {
 	ours, theirs := packetPair()
 	n.h.both.regions.server.Attach(theirs)
 	app := &regionApp{bed: n.bed, conn: ours}
 	app.call(memorywire.App{Kind: memorywire.Hello, Flags: memorywire.HelloQuestions, Value: memorywire.Version})
-	app.region = app.call(memorywire.App{Kind: memorywire.Open, Value: 4096, Body: (&memorywire.Opening{Name: "calls"}).Append(nil)}).Region
+	app.region = app.call(memorywire.App{Kind: memorywire.Open, Value: 4096, Body: (&memorywire.Opening{Name: "calls", Flags: flags}).Append(nil)}).Region
 	return app
 }
 
@@ -76,9 +90,7 @@ func TestAPromotionDiscardsMemoryThatIsOneWriteAheadOfTheFiles(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(b *testbed) {
-				b.addRegions()
-				b.a.spec.Volumes[0].Mode, b.b.spec.Volumes[0].Mode = "sync-on-fsync", "sync-on-fsync"
-				a, standby := b.pair()
+				a, standby := b.pairWithRegion()
 				app := a.openRegion()
 				defer app.close()
 				a.write("lines", "1")
@@ -86,8 +98,7 @@ func TestAPromotionDiscardsMemoryThatIsOneWriteAheadOfTheFiles(t *testing.T) {
 				b.settle()
 				acknowledged := standby.h.both.regions.Status().Regions[0]
 
-				b.links[link.Stream].lossy.Store(true)
-				b.links[link.Stream].peer.lossy.Store(true)
+				b.dropFileTraffic()
 				a.write("lines", "2")
 				app.send(request(app, "2"))
 				pass(20 * time.Millisecond)
@@ -107,4 +118,72 @@ func TestAPromotionDiscardsMemoryThatIsOneWriteAheadOfTheFiles(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAReconnectKeepsAcknowledgedRecords(t *testing.T) {
+	for name, since := range map[string]func(b *testbed, active, standby *testNode) (*testNode, *testNode){
+		"image of this epoch": func(_ *testbed, active, standby *testNode) (*testNode, *testNode) { return active, standby },
+		"image from before a bump": func(b *testbed, active, standby *testNode) (*testNode, *testNode) {
+			b.facts.Epoch++
+			active.renew(time.Hour)
+			b.publish()
+			pass(50 * time.Millisecond)
+			return active, standby
+		},
+		"image from before a failover": func(b *testbed, active, standby *testNode) (*testNode, *testNode) {
+			active.kill()
+			standby.promote()
+			clear(b.links)
+			active.open()
+			b.settle()
+			return standby, active
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(b *testbed) {
+				active, standby := b.pairWithRegion()
+				first := active.openRegion()
+				active.write("lines", "1")
+				first.call(first.checkpointRequest("image"))
+				first.close()
+				b.settle()
+				active, standby = since(b, active, standby)
+				app := active.openRegion()
+				defer app.close()
+				for range 3 {
+					app.call(app.appendRequest("acknowledged"))
+				}
+				b.settle()
+
+				// The active sends the records again, and they now wait for a write that never arrives.
+				b.dropFileTraffic()
+				active.write("lines", "2")
+				b.links[link.Memory].Close()
+				pass(5 * time.Millisecond)
+				b.connect(active, standby, link.Memory)
+				pass(20 * time.Millisecond)
+				active.kill()
+				led := standby.promote()
+				wantEqual(b, "records", led.Regions[0].Records, 3)
+				wantEqual(b, "reported as discarded", led.Left, nil)
+			})
+		})
+	}
+}
+
+func TestADiscardedRegionLosesItsRecordsOnTheStandby(t *testing.T) {
+	simulate(t, func(b *testbed) {
+		active, standby := b.pairWithRegion()
+		old := active.openRegion()
+		for range 3 {
+			old.call(old.appendRequest("old"))
+		}
+		old.close()
+		pass(5 * time.Millisecond)
+		app := active.openRegionWith(memorywire.OpenDiscard)
+		defer app.close()
+		app.call(app.appendRequest("new"))
+		active.kill()
+		wantEqual(b, "records", standby.promote().Regions[0].Records, 1)
+	})
 }
