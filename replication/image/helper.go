@@ -272,7 +272,7 @@ func (r *request) showRoot() error {
 	return os.NewSyscallError("move_mount", unix.MoveMount(root, "", unix.AT_FDCWD, r.Path, unix.MOVE_MOUNT_F_EMPTY_PATH))
 }
 
-// syncErrorFlag waits until the kernel has marked the image as having errors, and then until the mark is replicated.
+// syncErrorFlag waits until the kernel has marked the image as having errors, and then syncs the image.
 func syncErrorFlag() error {
 	file, err := os.OpenFile(inVolume(FileName), os.O_RDONLY|unix.O_DIRECT, 0)
 	if err != nil {

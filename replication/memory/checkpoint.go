@@ -27,12 +27,16 @@ func (s *Server) prepare(r *region, o *opened, ask *wire.Opening) error {
 	}
 	discard := ask.Flags&wire.OpenDiscard != 0 && role == wire.Active
 	fresh := r.img == nil || discard
+	var lastRecord uint64
+	if r.img != nil {
+		lastRecord = r.img.Log().Last()
+	}
 	if err := s.fit(r, o.size, o.layout, discard); err != nil {
 		return err
 	}
 	if fresh {
 		if role == wire.Active {
-			return s.begin(r)
+			return s.begin(r, lastRecord)
 		}
 		s.follow.keeper.Hold(r.spec.Name, r.img.Head())
 	}
@@ -55,10 +59,11 @@ func (s *Server) prepare(r *region, o *opened, ask *wire.Opening) error {
 	return nil
 }
 
-// begin commits the empty image of a region that is new on the active (r.mu).
-func (s *Server) begin(r *region) error {
+// begin commits the empty image of a region that is new on the active (r.mu). The image covers the records of a discarded region, so that
+// the standbys drop them too.
+func (s *Server) begin(r *region, lastRecord uint64) error {
 	h := r.img.Head()
-	h.Made = time.Now().UnixNano()
+	h.Made, h.LogSeq = time.Now().UnixNano(), lastRecord
 	s.mu.Lock()
 	s.number++
 	h.Epoch, h.Gen, h.Number = s.led, s.act.Facts().Gen, s.number

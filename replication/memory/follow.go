@@ -49,7 +49,7 @@ type incoming struct {
 	p      *peer
 	tx     uint64
 	epoch  cluster.Epoch
-	tenure cluster.Epoch // of the sender
+	tenure cluster.Epoch // of the sender; 0: it runs an earlier release
 	moment bool
 	parts  map[uint32]*arriving
 	commit []wire.CommitPart
@@ -97,6 +97,7 @@ func (w *follower) ask(p *peer, h *wire.Head) error {
 	if ok, why := s.takes(h); !ok {
 		return p.refuseEpoch(why)
 	}
+	p.tenure = ask.Tenure
 	again := ask.Again && w.from == p
 	dropped, err := w.keeper.Admit(h.Epoch, again)
 	if err != nil {
@@ -151,7 +152,6 @@ func (s *Server) judge(p *peer, e cluster.Epoch) (why string, err error) {
 		switch {
 		case v == insync.Accept:
 			s.stb.Stored(e)
-			p.tenure = s.act.Facts().Grant
 			return "", nil
 		case v != insync.Later:
 			return why, nil
@@ -517,9 +517,10 @@ func (w *follower) keep(s *Server, in *incoming) error {
 		}
 		changes[i] = ch
 	}
-	lineage := make([]bool, len(regs)) // the message log there continues
-	for i, r := range regs {
-		lineage[i] = !in.moment || image.KeepsLog(r.img.Head(), in.commit[i].Head, r.img.LogTenure(), in.tenure)
+	for i, r := range regs { // before the commit, so that no crash leaves an image of this tenure with the log of another
+		if in.moment && !image.KeepsLog(r.img.Head(), r.img.LogTenure(), cmp.Or(in.tenure, in.epoch)) {
+			r.img.Log().Reset(in.commit[i].Head.LogSeq)
+		}
 	}
 	err := s.store.Commit(changes, func() {
 		in.p.sendFrame(&wire.Frame{Kind: wire.PeerAck, Epoch: in.epoch, Tx: in.tx})
@@ -528,9 +529,6 @@ func (w *follower) keep(s *Server, in *incoming) error {
 		return err
 	}
 	for i, r := range regs {
-		if !lineage[i] {
-			r.img.Log().Reset(in.commit[i].Head.LogSeq)
-		}
 		if in.moment {
 			r.img.SetLogTenure(in.tenure)
 		}

@@ -52,7 +52,7 @@ type peer struct {
 	// because they would take the memory that refuse waits for.
 	lacks map[string]error
 
-	tenure cluster.Epoch // the Grant epoch of the member, once it is followed; used by the reading goroutine
+	tenure cluster.Epoch // see wire.Asking; used by the reading goroutine
 
 	head  [wire.FrameHeader]byte // used by the reading goroutine
 	table [wire.PagesFixed + wire.PageBlocks*store.EntrySize]byte
@@ -311,7 +311,7 @@ func (p *peer) sendJSON(kind wire.FrameKind, e cluster.Epoch, v any) error {
 
 // ask tells the other member that this one leads.
 func (p *peer) ask(e cluster.Epoch, again bool) {
-	p.sendNow(wire.PeerAsk, e, wire.Asking{Again: again})
+	p.sendNow(wire.PeerAsk, e, wire.Asking{Again: again, Tenure: cluster.Epoch(p.s.promoted.Load())})
 }
 
 // sendNow sends in the newest epoch, which is e at least.
@@ -331,7 +331,7 @@ func (p *peer) sendNow(kind wire.FrameKind, e cluster.Epoch, v any) error {
 func (p *peer) raise(e cluster.Epoch) {
 	if e > p.epoch {
 		p.epoch = e
-		p.out = wire.AppendFrame(p.out, &wire.Frame{Kind: wire.PeerAsk, Epoch: e, Body: []byte(`{"again":true}`)})
+		p.out = wire.AppendFrame(p.out, &wire.Frame{Kind: wire.PeerAsk, Epoch: e, Body: fmt.Appendf(nil, `{"again":true,"tenure":%d}`, p.s.promoted.Load())})
 	}
 }
 

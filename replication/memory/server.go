@@ -27,6 +27,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -99,6 +100,7 @@ type Server struct {
 	act      *insync.Active // who must hold what
 	stb      *insync.Standby
 	led      cluster.Epoch // the newest epoch in which this member leads, or led
+	promoted atomic.Uint64 // the first one
 	number   uint64        // of the newest image
 	last     uint64        // question of an application
 	regions  map[string]*region
@@ -393,6 +395,7 @@ func (s *Server) Lead(e cluster.Epoch) (Led, error) {
 	s.store.SetEpoch(e) // before anything is acknowledged in it (D10)
 	s.number = max(s.number, s.store.Number())
 	s.role, s.led = wire.Active, e
+	s.promoted.Store(uint64(e))
 	s.found() // what is here is what counts now; an operator may have taken a loss
 	for _, r := range s.list {
 		r.begun = time.Now()

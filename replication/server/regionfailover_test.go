@@ -130,6 +130,16 @@ func TestAReconnectKeepsAcknowledgedRecords(t *testing.T) {
 			pass(50 * time.Millisecond)
 			return active, standby
 		},
+		"standby restarted from a snapshot of the log": func(b *testbed, active, standby *testNode) (*testNode, *testNode) {
+			b.facts.Epoch++
+			active.renew(time.Hour)
+			b.publish()
+			pass(50 * time.Millisecond)
+			f := b.facts
+			f.Grant = f.Epoch // a snapshot does not tell a Bump from a Grant
+			standby.h.both.regions.SetFacts(f)
+			return active, standby
+		},
 		"image from before a failover": func(b *testbed, active, standby *testNode) (*testNode, *testNode) {
 			active.kill()
 			standby.promote()

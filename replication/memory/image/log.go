@@ -2,14 +2,11 @@ package image
 
 import "github.com/hanode/hanode/cluster"
 
-// KeepsLog reports whether a standby keeps its message log when a catch-up ends with the image sent. held is the image that it had before.
-// Tenures are named by the epoch of their Grant: tenure is that of the active node, and logTenure that of the standby's last catch-up, or 0 if none is recorded.
+// KeepsLog reports whether a standby keeps its message log when it catches up with an active node. A tenure is named by its first epoch: tenure is
+// that of the active node, and logTenure that of the standby's last catch-up, or 0. held is the standby's image before the catch-up.
 //
-// The log is kept exactly if it continues the same image in the same tenure. It is then a prefix of the active node's log, and may contain acknowledged
-// records. A different image covers all acknowledged records, and the records of another tenure may be unknown to the active node.
-func KeepsLog(held, sent Head, logTenure, tenure cluster.Epoch) bool {
-	if logTenure == 0 { // the file was written by a release that does not record the tenure
-		return held.Same(sent) && held.Epoch >= tenure
-	}
-	return held.Same(sent) && logTenure == tenure
+// A log of the same tenure agrees with the active node's log, and may contain acknowledged records. A log of another tenure may contain records
+// that the active node does not have. The epoch of the image decides for files of releases that do not record logTenure.
+func KeepsLog(held Head, logTenure, tenure cluster.Epoch) bool {
+	return logTenure == tenure || held.Epoch >= tenure
 }

@@ -3,25 +3,23 @@ package image
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/hanode/hanode/cluster"
 )
 
-// modelReplica is one region. Each record of its log is a distinct letter.
+// modelReplica is one region. Each record is a distinct letter, whose index in log is its sequence number. The image covers log[:head.LogSeq].
 type modelReplica struct {
 	head      Head
 	log       string
 	logTenure cluster.Epoch
 }
 
-// modelFrame is a record at a position of the log, an image, or the image that ends a catch-up.
+// modelFrame is the last record of log, or an image that covers log.
 type modelFrame struct {
-	record  string
-	at      int
-	head    Head
-	catchUp bool
+	log            string
+	head           Head
+	image, catchUp bool
 }
 
 // logModel is an active node, a standby, and the connection between them.
@@ -29,45 +27,40 @@ type logModel struct {
 	active, standby modelReplica
 	epoch, tenure   cluster.Epoch
 	inTransit       []modelFrame
-	acknowledged    string // the standby's records of this tenure that follow its image
-	counter         uint64
+	acknowledged    int // records of the active node, in this tenure
+	records         int
 }
 
-type logRule func(held, sent Head, logTenure, tenure cluster.Epoch) bool
+type logRule func(held Head, logTenure, tenure cluster.Epoch) bool
 
 func (m *logModel) newImage() {
-	m.counter++
-	m.active.head, m.active.log = Head{Epoch: m.epoch, Number: m.counter}, ""
+	m.active.head = Head{Epoch: m.epoch, LogSeq: uint64(len(m.active.log))}
 }
 
 func (m *logModel) catchUp() {
-	m.inTransit = append(m.inTransit, modelFrame{head: m.active.head, catchUp: true})
-	for i, record := range m.active.log {
-		m.inTransit = append(m.inTransit, modelFrame{record: string(record), at: i})
+	a := m.active
+	m.inTransit = append(m.inTransit, modelFrame{log: a.log[:a.head.LogSeq], head: a.head, image: true, catchUp: true})
+	for n := int(a.head.LogSeq) + 1; n <= len(a.log); n++ {
+		m.inTransit = append(m.inTransit, modelFrame{log: a.log[:n]})
 	}
 }
 
 func (m *logModel) deliver(keeps logRule) {
 	f, s := m.inTransit[0], &m.standby
 	m.inTransit = m.inTransit[1:]
-	if f.record != "" {
-		if f.at >= len(s.log) {
-			s.log += f.record
-		}
-		if f.at >= len(m.acknowledged) {
-			m.acknowledged += f.record
-		}
-		return
+	n := len(f.log)
+	switch {
+	case !f.image && n == len(s.log)+1:
+		s.log += f.log[n-1:]
+	case f.catchUp && !keeps(s.head, s.logTenure, m.tenure):
+		s.head, s.log = f.head, f.log
+	case f.image:
+		s.head, s.log = f.head, f.log+s.log[min(n, len(s.log)):]
 	}
-	if !f.catchUp || !keeps(s.head, f.head, s.logTenure, m.tenure) {
-		s.log = ""
-	}
-	if !s.head.Same(f.head) {
-		m.acknowledged = ""
-	}
-	if s.head = f.head; f.catchUp {
+	if f.catchUp {
 		s.logTenure = m.tenure
 	}
+	m.acknowledged = max(m.acknowledged, n)
 }
 
 var logSteps = []struct {
@@ -75,22 +68,27 @@ var logSteps = []struct {
 	do   func(*logModel, logRule)
 }{
 	{"append", func(m *logModel, _ logRule) {
-		m.counter++
-		record := string(rune('a' + m.counter))
-		m.inTransit = append(m.inTransit, modelFrame{record: record, at: len(m.active.log)})
-		m.active.log += record
+		m.records++
+		m.active.log += string(rune('a' + m.records))
+		m.inTransit = append(m.inTransit, modelFrame{log: m.active.log})
 	}},
 	{"checkpoint", func(m *logModel, _ logRule) {
 		m.newImage()
-		m.inTransit = append(m.inTransit, modelFrame{head: m.active.head})
+		m.inTransit = append(m.inTransit, modelFrame{log: m.active.log, head: m.active.head, image: true})
 	}},
 	{"discard", func(m *logModel, _ logRule) { m.newImage(); m.catchUp() }},
 	{"bump", func(m *logModel, _ logRule) { m.epoch++ }},
 	{"reconnect", func(m *logModel, _ logRule) { m.inTransit = nil; m.catchUp() }},
 	{"failover", func(m *logModel, _ logRule) {
 		m.epoch++
-		m.active, m.standby, m.tenure, m.acknowledged, m.inTransit = m.standby, m.active, m.epoch, "", nil
+		m.active, m.standby, m.tenure, m.acknowledged, m.inTransit = m.standby, m.active, m.epoch, 0, nil
 		m.catchUp()
+	}},
+	{"refuse", func(m *logModel, _ logRule) {
+		if len(m.inTransit) > 0 && m.inTransit[0].image && !m.inTransit[0].catchUp {
+			m.inTransit = m.inTransit[1:]
+			m.catchUp()
+		}
 	}},
 	{"deliver", func(m *logModel, keeps logRule) {
 		if len(m.inTransit) > 0 {
@@ -101,11 +99,11 @@ var logSteps = []struct {
 
 // explore returns the first sequence of at most depth steps after which the standby lacks an acknowledged record, or has caught up and differs.
 func (m logModel) explore(keeps logRule, depth int) string {
-	switch {
-	case !strings.HasPrefix(m.standby.log, m.acknowledged):
-		return fmt.Sprintf("acknowledged %q, held %q", m.acknowledged, m.standby.log)
-	case len(m.inTransit) == 0 && m.standby.log != m.active.log:
-		return fmt.Sprintf("the active has %q, the standby %q", m.active.log, m.standby.log)
+	switch active, standby := m.active.log, m.standby.log; {
+	case len(standby) < m.acknowledged || standby[:m.acknowledged] != active[:m.acknowledged]:
+		return fmt.Sprintf("acknowledged %q, held %q", active[:m.acknowledged], standby)
+	case len(m.inTransit) == 0 && standby != active:
+		return fmt.Sprintf("the active has %q, the standby %q", active, standby)
 	case depth == 0:
 		return ""
 	}
@@ -122,26 +120,18 @@ func (m logModel) explore(keeps logRule, depth int) string {
 
 func TestACatchUpKeepsAcknowledgedRecordsAndNoOthers(t *testing.T) {
 	const depth = 7
-	first := Head{Epoch: 1, Number: 1}
-	start := logModel{active: modelReplica{head: first}, standby: modelReplica{head: first, logTenure: 1}, epoch: 1, tenure: 1, counter: 1}
+	first := modelReplica{head: Head{Epoch: 1}} // no logTenure, as after an upgrade
+	start := logModel{active: first, standby: first, epoch: 1, tenure: 1}
 	if fault := start.explore(KeepsLog, depth); fault != "" {
 		t.Error(fault)
 	}
 	for name, planted := range map[string]logRule{
-		"any image":          func(_, _ Head, logTenure, tenure cluster.Epoch) bool { return logTenure == tenure },
-		"any tenure":         func(held, sent Head, _, _ cluster.Epoch) bool { return held.Same(sent) },
-		"epoch of the image": func(held, sent Head, _, tenure cluster.Epoch) bool { return KeepsLog(held, sent, 0, tenure) },
+		"always":          func(Head, cluster.Epoch, cluster.Epoch) bool { return true },
+		"only the tenure": func(_ Head, logTenure, tenure cluster.Epoch) bool { return logTenure == tenure },
+		"only the image":  func(held Head, _, tenure cluster.Epoch) bool { return held.Epoch >= tenure },
 	} {
 		if start.explore(planted, depth) == "" {
 			t.Errorf("the model accepts the wrong rule %q", name)
-		}
-	}
-}
-
-func TestALogWithoutARecordedTenureIsJudgedByItsImage(t *testing.T) {
-	for epoch, want := range map[cluster.Epoch]bool{2: false, 3: true, 4: true} {
-		if h := (Head{Epoch: epoch, Number: 1}); KeepsLog(h, h, 0, 3) != want {
-			t.Errorf("an image of epoch %d in tenure 3: want %v", epoch, want)
 		}
 	}
 }

@@ -234,7 +234,7 @@ func (r *Region) Files() uint64 {
 // NoteFiles is called with each record of the message log.
 func (r *Region) NoteFiles(seq uint64) { atomic.StoreUint64(word(r.mem, filesOff), seq) }
 
-// LogTenure is the Grant epoch of the active node with whose message log this one last caught up, or 0.
+// LogTenure is the first epoch of the active node with whose message log this one last caught up, or 0.
 func (r *Region) LogTenure() cluster.Epoch {
 	return cluster.Epoch(atomic.LoadUint64(word(r.mem, tenureOff)))
 }

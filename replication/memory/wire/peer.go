@@ -217,7 +217,8 @@ type Greeting struct {
 
 // Asking is the body of PeerAsk. Again: the epoch grew under the same active (Bump); nothing is compared anew.
 type Asking struct {
-	Again bool `json:"again,omitempty"`
+	Again  bool          `json:"again,omitempty"`
+	Tenure cluster.Epoch `json:"tenure,omitempty"` // the epoch in which the sender was promoted; earlier releases omit it
 }
 
 // Having is the body of PeerHave.
