@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication/memory/image"
 	"github.com/hanode/hanode/replication/memory/store"
 	"github.com/hanode/hanode/replication/memory/wire"
@@ -63,6 +64,7 @@ func (s *Server) prepare(r *region, o *opened, ask *wire.Opening) error {
 // the standbys drop them too.
 func (s *Server) begin(r *region, lastRecord uint64) error {
 	h := r.img.Head()
+	r.img.SetLogTenure(cluster.Epoch(s.promoted.Load()))
 	h.Made, h.LogSeq = time.Now().UnixNano(), lastRecord
 	s.mu.Lock()
 	s.number++

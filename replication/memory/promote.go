@@ -122,6 +122,13 @@ func (s *Server) promote(e cluster.Epoch) (left []string, err error) {
 		return left, err
 	}
 	left = append(left, s.rebase()...)
+	for _, r := range s.list {
+		r.mu.Lock()
+		if r.img != nil {
+			r.img.SetLogTenure(e)
+		}
+		r.mu.Unlock()
+	}
 	_, err = w.keeper.Admit(e, false)
 	return left, err
 }

@@ -29,6 +29,7 @@ type logModel struct {
 	inTransit       []modelFrame
 	acknowledged    int // records of the active node, in this tenure
 	records         int
+	inSync          bool
 }
 
 type logRule func(held Head, logTenure, tenure cluster.Epoch) bool
@@ -58,9 +59,11 @@ func (m *logModel) deliver(keeps logRule) {
 		s.head, s.log = f.head, f.log+s.log[min(n, len(s.log)):]
 	}
 	if f.catchUp {
-		s.logTenure = m.tenure
+		s.logTenure, m.inSync = m.tenure, true
 	}
-	m.acknowledged = max(m.acknowledged, n)
+	if m.inSync && n <= len(s.log) {
+		m.acknowledged = max(m.acknowledged, n)
+	}
 }
 
 var logSteps = []struct {
@@ -82,10 +85,11 @@ var logSteps = []struct {
 	{"failover", func(m *logModel, _ logRule) {
 		m.epoch++
 		m.active, m.standby, m.tenure, m.acknowledged, m.inTransit = m.standby, m.active, m.epoch, 0, nil
+		m.active.logTenure, m.inSync = m.tenure, false
 		m.catchUp()
 	}},
 	{"refuse", func(m *logModel, _ logRule) {
-		if len(m.inTransit) > 0 && m.inTransit[0].image && !m.inTransit[0].catchUp {
+		if len(m.inTransit) > 0 && m.inTransit[0].image {
 			m.inTransit = m.inTransit[1:]
 			m.catchUp()
 		}
@@ -120,15 +124,18 @@ func (m logModel) explore(keeps logRule, depth int) string {
 
 func TestACatchUpKeepsAcknowledgedRecordsAndNoOthers(t *testing.T) {
 	const depth = 7
-	first := modelReplica{head: Head{Epoch: 1}} // no logTenure, as after an upgrade
-	start := logModel{active: first, standby: first, epoch: 1, tenure: 1}
+	upgraded := modelReplica{head: Head{Epoch: 1}}
+	start := logModel{active: modelReplica{head: upgraded.head, logTenure: 1}, standby: upgraded, epoch: 1, tenure: 1, inSync: true}
 	if fault := start.explore(KeepsLog, depth); fault != "" {
 		t.Error(fault)
 	}
 	for name, planted := range map[string]logRule{
 		"always":          func(Head, cluster.Epoch, cluster.Epoch) bool { return true },
 		"only the tenure": func(_ Head, logTenure, tenure cluster.Epoch) bool { return logTenure == tenure },
-		"only the image":  func(held Head, _, tenure cluster.Epoch) bool { return held.Epoch >= tenure },
+		"either": func(held Head, logTenure, tenure cluster.Epoch) bool {
+			return logTenure == tenure || held.Epoch >= tenure
+		},
+		"only the image": func(held Head, _, tenure cluster.Epoch) bool { return held.Epoch >= tenure },
 	} {
 		if start.explore(planted, depth) == "" {
 			t.Errorf("the model accepts the wrong rule %q", name)

@@ -21,7 +21,7 @@ import (
 //	  16  8  hash of the identity
 //	  24  8  most bytes that the region may have
 //	 512  8  up to where the service's files were when the newest record of the message log was made
-//	 520  8  the tenure in which the message log last caught up; 0: not recorded
+//	 520  8  the tenure of the message log; 0: not recorded
 //	1024  8  counter: the head in slot counter & 1 is valid
 //	1088 128 slot 0: nine 64-bit words and their CRC-32C
 //	1216 128 slot 1
@@ -234,14 +234,14 @@ func (r *Region) Files() uint64 {
 // NoteFiles is called with each record of the message log.
 func (r *Region) NoteFiles(seq uint64) { atomic.StoreUint64(word(r.mem, filesOff), seq) }
 
-// LogTenure is the first epoch of the active node with whose message log this one last caught up, or 0.
+// LogTenure is the first epoch of the tenure to which the message log belongs, or 0.
 func (r *Region) LogTenure() cluster.Epoch {
 	return cluster.Epoch(atomic.LoadUint64(word(r.mem, tenureOff)))
 }
 
-// SetLogTenure must be called only after the records of other tenures have been dropped.
-func (r *Region) SetLogTenure(grant cluster.Epoch) {
-	atomic.StoreUint64(word(r.mem, tenureOff), uint64(grant))
+// SetLogTenure must be called only when the log has no record that the active node of that tenure lacks.
+func (r *Region) SetLogTenure(first cluster.Epoch) {
+	atomic.StoreUint64(word(r.mem, tenureOff), uint64(first))
 }
 
 // Rebase says that image and records go with the files as they are, at this sequence.
