@@ -59,7 +59,7 @@ type orders struct {
 func (o *orders) begin(ctx context.Context) { o.ctx = ctx }
 func (o *orders) wait()                     { o.work.Wait() }
 
-// give carries an order out; told is called at its end.
+// give carries an order out; told is called at its end, before any page shows the result.
 func (o *orders) give(r running, do func(context.Context, api.Progress) (*result, error), told func(running)) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -91,10 +91,13 @@ func (o *orders) give(r running, do func(context.Context, api.Progress) (*result
 			}
 		})
 		o.mu.Lock()
-		one.Outcome, one.Failed, one.Ended = out, api.AsError(err), time.Now()
 		end := *one
 		o.mu.Unlock()
+		end.Outcome, end.Failed, end.Ended = out, api.AsError(err), time.Now()
 		told(end)
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		one.Outcome, one.Failed, one.Ended = end.Outcome, end.Failed, end.Ended
 	})
 	return r.No, nil
 }

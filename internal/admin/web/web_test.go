@@ -390,3 +390,17 @@ func TestTheFirstScreenIsSmallAndTheLogIsBounded(t *testing.T) {
 		t.Errorf("%d events are kept", n)
 	}
 }
+
+// Otherwise the entry of the user's next action could precede it.
+func TestAnActionIsLoggedBeforeItIsShownAsFinished(t *testing.T) {
+	var o orders
+	o.begin(t.Context())
+	logged := false
+	no, err := o.give(running{}, func(context.Context, api.Progress) (*result, error) { return new(result), nil }, func(r running) {
+		logged = r.Done() && r.Outcome != nil && !o.find(r.No).Done()
+	})
+	o.wait()
+	if err != nil || !logged || !o.find(no).Done() || o.find(no).Outcome == nil {
+		t.Errorf("logged first: %v, action %+v, error %v", logged, o.find(no), err)
+	}
+}
