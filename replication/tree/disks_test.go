@@ -16,7 +16,11 @@ import (
 // mountTmpfs mounts memory on a directory of its own.
 func mountTmpfs(t testing.TB) string {
 	t.Helper()
-	return mounted(t, "tmpfs", func(dir string) error { return unix.Mount("hanode-test", dir, "tmpfs", 0, "size=512m,mode=0700") })
+	return mounted(t, "tmpfs", tmpfsOn)
+}
+
+func tmpfsOn(dir string) error {
+	return unix.Mount("hanode-test", dir, "tmpfs", 0, "size=512m,mode=0700")
 }
 
 // mountExt4 mounts an ext4 of 256 MiB, mountXfs an xfs of 320 MiB.
@@ -31,7 +35,7 @@ func mountImage(t testing.TB, size int64, mkfs ...string) string {
 			t.Skipf("it cannot be made here: %v", err)
 		}
 	}
-	hold := mountTmpfs(t)
+	hold := mountedWithUnmountFlags(t, "tmpfs", unix.MNT_DETACH, tmpfsOn) // the loop device keeps it busy for as long as any process has the device open
 	img := filepath.Join(hold, "disk.img")
 	if err := os.WriteFile(img, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -52,6 +56,11 @@ func mountImage(t testing.TB, size int64, mkfs ...string) string {
 
 func mounted(t testing.TB, what string, mount func(dir string) error) string {
 	t.Helper()
+	return mountedWithUnmountFlags(t, what, 0, mount)
+}
+
+func mountedWithUnmountFlags(t testing.TB, what string, unmountFlags int, mount func(dir string) error) string {
+	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("file ids and file handles need root")
 	}
@@ -64,7 +73,7 @@ func mounted(t testing.TB, what string, mount func(dir string) error) string {
 		t.Skipf("%s: %v", what, err)
 	}
 	t.Cleanup(func() {
-		if err := unix.Unmount(dir, 0); err != nil {
+		if err := unix.Unmount(dir, unmountFlags); err != nil {
 			t.Errorf("unmount %s of %s: %v", what, dir, err)
 			unix.Unmount(dir, unix.MNT_DETACH)
 		}
