@@ -3,6 +3,7 @@ package memory_test
 import (
 	"errors"
 	"net"
+	"os"
 	"os/exec"
 	"slices"
 	"sync/atomic"
@@ -91,6 +92,24 @@ func TestAStandbyThatIsKilledWhileARegionIsDiscardedDropsItsRecords(t *testing.T
 }
 
 func TestAFormerActiveThatIsKilledWhileItCatchesUpStoresLaterRecords(t *testing.T) {
+	t.Run("current image file", func(t *testing.T) { killFormerActiveWhileItCatchesUp(t, false) })
+	t.Run("released image file", func(t *testing.T) { killFormerActiveWhileItCatchesUp(t, true) })
+}
+
+// clearLogTenure gives an image file the format of the releases that do not record the tenure of a message log.
+func clearLogTenure(t *testing.T, path string) {
+	t.Helper()
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if _, err := f.WriteAt(make([]byte, 8), 520); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func killFormerActiveWhileItCatchesUp(t *testing.T, released bool) {
 	l, a, b := pair(t)
 	app := dial(t, a)
 	r := open(t, app, "calls", region.Options{Size: 4096})
@@ -105,6 +124,9 @@ func TestAFormerActiveThatIsKilledWhileItCatchesUpStoresLaterRecords(t *testing.
 	}
 	within(t, "the image covers the records", func() bool { return a.Status().Regions[0].Image.LogSeq == 3 })
 	a.end(t)
+	if released {
+		clearLogTenure(t, a.dir+"/images/calls.image")
+	}
 
 	b = start(t, 2, b.dir)
 	l.lead(t, b)

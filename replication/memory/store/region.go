@@ -99,7 +99,6 @@ func (s *Store) openRegion(name string, most uint64) (_ *Region, err error) {
 		r.close()
 		return nil, err
 	}
-	r.log.covered(h.LogSeq)
 	return r, nil
 }
 

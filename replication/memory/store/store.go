@@ -155,6 +155,7 @@ func (s *Store) open() error {
 		s.damaged = append(s.damaged, err)
 	}
 	for name, r := range s.regions {
+		r.log.covered(r.head.LogSeq) // after redo, because the image of a catch-up can cover fewer records than the old one
 		if err := r.verify(filepath.Join(s.dir, name+".image")); err != nil {
 			s.damage(name, err)
 		}
