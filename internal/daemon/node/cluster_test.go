@@ -25,6 +25,7 @@ import (
 	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/daemon/guard"
 	"github.com/hanode/hanode/internal/daemon/member"
+	"github.com/hanode/hanode/internal/sandbox/lab/world"
 	"github.com/hanode/hanode/internal/test/nstest"
 	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/server"
@@ -53,7 +54,14 @@ func TestMain(m *testing.M) {
 			os.Exit(127)
 		}
 	}
-	if os.Geteuid() != 0 || os.Getenv(inNamespace) != "" {
+	if os.Getenv(inNamespace) != "" {
+		if err := hideSystemd(); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
+		os.Exit(m.Run())
+	}
+	if os.Geteuid() != 0 {
 		os.Exit(m.Run())
 	}
 	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
@@ -70,6 +78,14 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
+}
+
+// hideSystemd keeps the nodes of the tests from changing the units of a real node with the same name.
+func hideSystemd() error {
+	if err := syscall.Mount("tmpfs", "/run/systemd", "tmpfs", 0, ""); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("cannot hide /run/systemd: %w", err)
+	}
+	return world.HideUnits()
 }
 
 // runWithOwnCgroups gives the nodes of a test process a parent cgroup of their own. A node kills what it finds

@@ -98,6 +98,9 @@ func setupHost(s hostSetup) ([]string, error) {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return nil, fmt.Errorf("cannot make the host's mounts private: %w", err)
 	}
+	if err := HideUnits(); err != nil {
+		return nil, err
+	}
 	note("a separate host name", unix.Sethostname([]byte(s.Hostname)))
 	note("a private /proc", unix.Mount("proc", "/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""))
 	if s.Run != "" {
