@@ -81,7 +81,7 @@ type noTree struct{ *memTree }
 
 func (noTree) Apply(*replication.Op) (tree.Applied, error) { return tree.Applied{}, nil }
 
-// TestHowLongAnAcceptanceTakes measures with HANODE_FIGURES=1 (go test ./replication/stream -run Acceptance -v): both sides in one process, TLS over loopback.
+// TestHowLongAnAcceptanceTakes measures with HANODE_FIGURES=1 (HANODE_TIER=timing go test ./replication/stream -run Acceptance -v): both sides in one process, TLS over loopback.
 func TestHowLongAnAcceptanceTakes(t *testing.T) {
 	tier.Timing(t)
 	n := 300
@@ -92,6 +92,7 @@ func TestHowLongAnAcceptanceTakes(t *testing.T) {
 	g.pipe = tlsPair(t)
 	for _, x := range g.nodes { // a tree that costs nothing: it is not what is measured
 		x.stop()
+		x.dir = t.TempDir() // the journals of other tests are in memory
 		x.tweak = func(c *Config) { c.Volumes[0].Tree = noTree{memTree: x.tree} }
 		x.start()
 	}

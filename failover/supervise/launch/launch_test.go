@@ -157,7 +157,7 @@ func TestAProgramOfARealtimeDaemonIsNotRealtime(t *testing.T) {
 }
 
 func TestRunKillsItsProcessGroupAtTheEndOfItsTime(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), tier.Timeout(100*time.Millisecond))
+	ctx, cancel := context.WithTimeout(t.Context(), tier.Hang)
 	defer cancel()
 	started := t.TempDir() + "/started"
 	go func() {

@@ -129,6 +129,7 @@ func TestLinksAreAnnouncedAndListedByClusterID(t *testing.T) {
 			must(t, write(filepath.Join(dir, identFile), ident{ClusterID: fmt.Sprint(8 - i), Site: fmt.Sprint(i)}))
 			n.wantNews(true, func() { must(t, n.begin(dir)) })
 		}
+		want(t, "links", len(n.Visits()), 8)
 		for i, v := range n.Visits() {
 			want(t, "cluster", v.ClusterID, i+1)
 		}

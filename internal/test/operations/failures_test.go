@@ -21,7 +21,8 @@ func TestAFailingCheckRestartsTheServiceAndThenMovesIt(t *testing.T) {
 		expect(e, e.b, api.OpExplain, "", "decision.kind=failover", "decision.sentence~connection refused")
 		expect(e, e.b, api.OpExplain, "failed-over", "kind=alarm", "alarm.object=db")
 		e.Until("the alert is sent", func() bool { return e.paged("db") })
-		await(e, e.b, api.OpAvailability, api.AvailabilityQuery{Service: "db"}, "!services[db].outages=0", "!services[db].down_ms=0")
+		await(e, e.b, api.OpAvailability, api.AvailabilityQuery{Service: "db"},
+			"services[db].outages~", "!services[db].outages=0", "!services[db].down_ms=0")
 	})
 }
 

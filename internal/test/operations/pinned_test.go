@@ -58,7 +58,7 @@ func TestASiteMoveNamesTheMissingQuorumOfTheOwner(t *testing.T) {
 		e.Partition([]*bubble.Machine{e.a}, []*bubble.Machine{e.b})
 		time.Sleep(10 * time.Second)
 		expect(e, e.x, api.OpSiteSwitchover, api.SiteMoveRequest{Service: "db", To: "lyon"},
-			append(fails(api.CodeNoQuorum, "paris owns the service and has no quorum"), "!error.do~recover")...)
+			append(fails(api.CodeNoQuorum, "paris owns the service and has no quorum"), "!error.text~recover")...)
 		e.equal("db runs on", e.RunsOn("db"), "b")
 	})
 }
