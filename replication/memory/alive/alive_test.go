@@ -128,11 +128,7 @@ func TestAConnectionMovesWithAllThatIsUnderWay(t *testing.T) {
 			check(t, second(client.Write(up[:100_000])))
 			read := make([]byte, 10_000)
 			check(t, second(io.ReadFull(server, read)))
-			check(t, server.SetWriteDeadline(time.Now().Add(200*time.Millisecond)))
-			sent, err := server.Write(down)
-			if sent == len(down) {
-				t.Fatalf("everything was sent at once: %v", err)
-			}
+			sent := fillSendQueue(t, server, down)
 
 			old := w.stop(server)
 			t.Logf("%+v", old.state.numbers)
@@ -178,6 +174,52 @@ func TestAConnectionMovesWithAllThatIsUnderWay(t *testing.T) {
 
 func second[A any](_ A, err error) error { return err }
 
+// fillSendQueue writes to a client that is not reading, and returns how much of data the kernel accepted.
+func fillSendQueue(t *testing.T, server *net.TCPConn, data []byte) int {
+	t.Helper()
+	const least = 200_000
+	check(t, server.SetWriteDeadline(time.Now().Add(tier.Timeout(10*time.Second))))
+	check(t, second(server.Write(data[:least])))
+	check(t, server.SetWriteDeadline(time.Now().Add(100*time.Millisecond)))
+	n, err := server.Write(data[least:])
+	if err == nil {
+		t.Fatal("the kernel accepted all data, want a full send queue")
+	}
+	return least + n
+}
+
+func TestDataThatTheKernelOnlyMarksAsSentIsSavedAsUnsent(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	l, _ := w.listen()
+	client, server := w.connect(l, vips["IPv4"])
+	check(t, client.SetReadBuffer(32<<10))
+	check(t, client.SetReadDeadline(time.Now().Add(tier.Timeout(10*time.Second))))
+	down := pattern(2_000_000)
+	got := make([]byte, fillSendQueue(t, server, down))
+	var old *Stopped
+	w.a.MustDo(func() (err error) { old, err = hush(server); return err })
+	const early = 100_000 // exceeds the client's buffer, so some of it is transmitted now
+	check(t, second(io.ReadFull(client, got[:early])))
+
+	// Setting TCP_NODELAY makes the kernel try to transmit, as its pacing timer can at any moment.
+	check(t, old.control(func(fd int) error { return second(peek(fd, sendQueue, 0)) }))
+	check(t, server.SetNoDelay(true))
+	w.a.MustDo(old.stop)
+	if n := int(old.state.Unsent); n == 0 || n > len(got)-early {
+		t.Fatalf("%d bytes are saved as unsent, want 1 to %d", n, len(got)-early)
+	}
+
+	s := w.restore(old.State())
+	w.move(vips["IPv4"])
+	check(t, old.Discard())
+	w.goOn(w.b, s)
+	check(t, second(io.ReadFull(client, got[early:])))
+	if !bytes.HasPrefix(down, got) {
+		t.Error("the client did not receive the data that was written")
+	}
+}
+
 // Between the moment in which the client is asked to be silent and the stop, what it reads makes room, and the kernel hears so: what it sends then has left, and only that.
 func TestWhatTheClientReadsJustBeforeTheStopWasSent(t *testing.T) {
 	t.Parallel()
@@ -186,13 +228,7 @@ func TestWhatTheClientReadsJustBeforeTheStopWasSent(t *testing.T) {
 	client, server := w.connect(l, vips["IPv4"])
 	check(t, client.SetReadBuffer(32<<10))
 	down := pattern(2_000_000)
-	const least = 200_000
-	check(t, server.SetWriteDeadline(time.Now().Add(tier.Timeout(10*time.Second))))
-	check(t, second(server.Write(down[:least])))
-	check(t, server.SetWriteDeadline(time.Now().Add(100*time.Millisecond)))
-	if _, err := server.Write(down[least:]); err == nil {
-		t.Fatal("everything was taken, want some that stays")
-	}
+	fillSendQueue(t, server, down)
 	var s *Stopped
 	w.a.MustDo(func() (err error) { s, err = hush(server); return err })
 	got := make([]byte, 100_000) // more than it had room for

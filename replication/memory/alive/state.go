@@ -38,6 +38,7 @@ type state struct {
 	numbers
 	local, remote netip.AddrPort
 	in, out       []byte
+	initial       *unix.TCPInfo // from before the send queue was first selected; not serialized
 }
 
 const (
@@ -59,6 +60,9 @@ func (s *state) read(fd int) error {
 	}
 	if info.State != 1 { // TCP_ESTABLISHED
 		return errors.New("the connection is closed or closing; only established connections can be migrated")
+	}
+	if s.initial == nil {
+		s.initial = info
 	}
 	scales := *(*uint8)(unsafe.Add(unsafe.Pointer(info), 6)) // tcpi_snd_wscale, tcpi_rcv_wscale: bit fields that x/sys leaves out
 	s.Options, s.SendScale, s.RecvScale = info.Options&(optTimestamps|optSACK|optScale), scales&15, scales>>4
@@ -103,9 +107,23 @@ func (s *state) queues(fd int) error {
 		}
 		*q.end = uint32(v)
 	}
-	n, err := unix.IoctlGetInt(fd, unix.SIOCOUTQNSD)
-	s.Unsent, s.Received, s.Sending = uint32(n), uint32(len(s.in)), uint32(len(s.out))
-	return err
+	info, err := unix.GetsockoptTCPInfo(fd, unix.SOL_TCP, unix.TCP_INFO)
+	if err != nil {
+		return err
+	}
+	s.Received, s.Sending = uint32(len(s.in)), uint32(len(s.out))
+	s.Unsent = min(unsent(s.initial, info), s.Sending)
+	return nil
+}
+
+// unsent returns a lower bound on the queued bytes that were never transmitted.
+//
+// While the send queue is selected, an acknowledgment or a timer makes the kernel mark the whole queue as sent without
+// transmitting it (see tcp_write_xmit). A connection restored in that state stalls until its retransmission timeout.
+// Bytes_sent counts only real transmissions, including retransmissions.
+func unsent(initial, now *unix.TCPInfo) uint32 {
+	left := int64(initial.Notsent_bytes) - int64(now.Bytes_sent-initial.Bytes_sent)
+	return uint32(max(left, int64(now.Notsent_bytes)))
 }
 
 func ends(fd int) (local, remote netip.AddrPort, err error) {
