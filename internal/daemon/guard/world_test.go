@@ -218,7 +218,8 @@ func (d *daemon) vipIsThere() bool {
 
 func (d *daemon) guardIsGone(within time.Duration) bool {
 	for give := time.Now().Add(within); ; {
-		n, err := unix.Poll([]unix.PollFd{{Fd: int32(d.pidfd), Events: unix.POLLIN}}, int(time.Until(give).Milliseconds())+1)
+		left := max(time.Until(give), 0) // poll waits forever if its timeout is negative
+		n, err := unix.Poll([]unix.PollFd{{Fd: int32(d.pidfd), Events: unix.POLLIN}}, int(left.Milliseconds())+1)
 		if n == 1 || err != unix.EINTR && time.Now().After(give) {
 			return n == 1
 		}
