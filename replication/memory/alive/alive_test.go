@@ -15,6 +15,7 @@ import (
 	"github.com/hanode/hanode/internal/test/nstest"
 	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 )
 
 // world is two nodes, of which a has the VIPs, and a client.
@@ -174,18 +175,16 @@ func TestAConnectionMovesWithAllThatIsUnderWay(t *testing.T) {
 
 func second[A any](_ A, err error) error { return err }
 
-// fillSendQueue writes to a client that is not reading, and returns how much of data the kernel accepted.
+// fillSendQueue writes more of data than fits in the client's receive buffer, and returns that amount.
 func fillSendQueue(t *testing.T, server *net.TCPConn, data []byte) int {
 	t.Helper()
-	const least = 200_000
+	const n = 400_000
+	check(t, (&Stopped{conn: server}).control(func(fd int) error {
+		return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, 2*n)
+	}))
 	check(t, server.SetWriteDeadline(time.Now().Add(tier.Timeout(10*time.Second))))
-	check(t, second(server.Write(data[:least])))
-	check(t, server.SetWriteDeadline(time.Now().Add(100*time.Millisecond)))
-	n, err := server.Write(data[least:])
-	if err == nil {
-		t.Fatal("the kernel accepted all data, want a full send queue")
-	}
-	return least + n
+	check(t, second(server.Write(data[:n])))
+	return n
 }
 
 func TestDataThatTheKernelOnlyMarksAsSentIsSavedAsUnsent(t *testing.T) {
@@ -209,6 +208,42 @@ func TestDataThatTheKernelOnlyMarksAsSentIsSavedAsUnsent(t *testing.T) {
 	if n := int(old.state.Unsent); n == 0 || n > len(got)-early {
 		t.Fatalf("%d bytes are saved as unsent, want 1 to %d", n, len(got)-early)
 	}
+
+	s := w.restore(old.State())
+	w.move(vips["IPv4"])
+	check(t, old.Discard())
+	w.goOn(w.b, s)
+	check(t, second(io.ReadFull(client, got[early:])))
+	if !bytes.HasPrefix(down, got) {
+		t.Error("the client did not receive the data that was written")
+	}
+}
+
+func TestAConnectionResumesAfterTheOldNodeRetransmitsIntoAClosedWindow(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	l, _ := w.listen()
+	client, server := w.connect(l, vips["IPv4"])
+	deadline := time.Now().Add(tier.Timeout(10 * time.Second))
+	check(t, client.SetReadDeadline(deadline))
+	down := pattern(2_000_000)
+	got := make([]byte, fillSendQueue(t, server, down))
+	for closed := false; !closed; time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("the client's window did not close")
+		}
+		check(t, (&Stopped{conn: server}).control(func(fd int) error {
+			info, err := unix.GetsockoptTCPInfo(fd, unix.SOL_TCP, unix.TCP_INFO)
+			closed = err == nil && info.Snd_wnd == 0 && info.Unacked == 0
+			return err
+		}))
+	}
+	old := w.stop(server)
+
+	// The kernel marks the queue as sent. Its retransmission timer then delivers data that was saved as unsent.
+	check(t, server.SetNoDelay(true))
+	early := len(got) - int(old.state.Unsent) + 1
+	check(t, second(io.ReadFull(client, got[:early])))
 
 	s := w.restore(old.State())
 	w.move(vips["IPv4"])

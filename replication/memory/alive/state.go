@@ -18,6 +18,8 @@ const (
 	optTimestamps, optSACK, optScale = 1, 2, 4 // tcpi_options
 
 	kindMSS, kindScale, kindSACK, kindTimestamps = 2, 3, 4, 8 // struct tcp_repair_opt, as on the wire
+
+	sendWindow, maxWindow = 1, 2 // snd_wnd and max_window in struct tcp_repair_window
 )
 
 // A state is: magic, the numbers, two addresses with ports (family 4 or 6 before), the received bytes, the sent ones. Big endian. The window is in the order of struct tcp_repair_window.
@@ -200,7 +202,8 @@ func (s *state) socket() (fd int, err error) {
 		func() error { return fill(fd, recvQueue, s.in) },
 		func() error { return fill(fd, sendQueue, s.out[:s.Sending-s.Unsent]) },
 		func() error {
-			return unix.SetsockoptString(fd, unix.SOL_TCP, unix.TCP_REPAIR_WINDOW, string(unsafe.Slice((*byte)(unsafe.Pointer(&s.Window)), unsafe.Sizeof(s.Window))))
+			w := s.restoredWindow()
+			return unix.SetsockoptString(fd, unix.SOL_TCP, unix.TCP_REPAIR_WINDOW, string(unsafe.Slice((*byte)(unsafe.Pointer(&w)), unsafe.Sizeof(w))))
 		},
 	} {
 		if err == nil {
@@ -211,6 +214,17 @@ func (s *state) socket() (fd int, err error) {
 		_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_BUF_LOCK, 0)
 	}
 	return fd, err
+}
+
+// restoredWindow returns the saved window, opened far enough to send one segment of unsent data.
+//
+// The old node's retransmission timer can deliver that segment after the state was saved. Until the new node has sent it
+// too, its kernel discards the client's acknowledgments and window updates, so a closed window would never reopen.
+func (s *state) restoredWindow() [5]uint32 {
+	w := s.Window
+	w[sendWindow] = max(w[sendWindow], min(s.MSS, s.Unsent))
+	w[maxWindow] = max(w[maxWindow], w[sendWindow])
+	return w
 }
 
 // options is an array of struct tcp_repair_opt.
