@@ -12,6 +12,7 @@ import (
 	hraft "github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/internal/test/nstest"
 	"github.com/hanode/hanode/internal/test/tier"
 )
 
@@ -88,7 +89,7 @@ func TestAFullDiskCostsTheBallastFirstAndTheMemberOnlyThen(t *testing.T) {
 			t.Skip("needs root: mount a small tmpfs: " + err.Error())
 		}
 		t.Cleanup(func() {
-			if err := unix.Unmount(dir, 0); err != nil {
+			if err := nstest.Unmount(dir); err != nil {
 				t.Errorf("unmount %s: %v", dir, err)
 			}
 		})

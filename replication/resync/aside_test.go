@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/nstest"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
@@ -164,7 +165,7 @@ func TestASetThatCannotBeCompletedIsNone(t *testing.T) {
 	opt, tr, j := diverged(t)
 	small := t.TempDir()
 	must(t, unix.Mount("hanode-test", small, "tmpfs", 0, "size=64k,mode=0700"))
-	t.Cleanup(func() { unix.Unmount(small, 0) })
+	t.Cleanup(func() { nstest.Unmount(small) })
 	pos := cluster.Position{Epoch: 7, Gen: 9, Seq: 11}
 	op := replication.Op{Kind: replication.Write, Volume: 1, ID: 3, Data: bytes.Repeat([]byte("x"), 100000)}
 	b, err := replication.AppendRecord(nil, pos, &op)

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/internal/test/nstest"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/tree"
 )
@@ -20,7 +21,7 @@ func smallDisk(t *testing.T, opts string) string {
 	if err := unix.Mount("hanode-test", dir, "tmpfs", 0, opts+",mode=0700"); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { must(t, unix.Unmount(dir, 0)) })
+	t.Cleanup(func() { must(t, nstest.Unmount(dir)) })
 	return dir
 }
 

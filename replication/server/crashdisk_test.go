@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/internal/test/nstest"
 )
 
 // crashDisk is an ext4 file system that can lose power.
@@ -75,12 +77,7 @@ func (d *crashDisk) cut(r *rand.Rand) error {
 	if err := errors.Join(unix.IoctlSetPointerInt(int(f.Fd()), shutdown, noLogFlush), f.Close()); err != nil {
 		return err
 	}
-	for try := 0; ; try++ { // a process that another test is starting may still have the descriptor
-		if err = unix.Unmount(d.dir, 0); err != unix.EBUSY || try == 1000 {
-			break
-		}
-		pause()
-	}
+	err = nstest.Unmount(d.dir)
 	for try := 0; err == nil && try < 5; try++ {
 		if loops, err := exec.Command("losetup", "--associated", d.image).Output(); err == nil && len(loops) == 0 {
 			return d.mount()

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/internal/test/nstest"
 )
 
 // plain makes a directory as somebody has it.
@@ -201,14 +203,14 @@ func TestAdoptionsThatAreRefused(t *testing.T) {
 		})
 		refuse("something is mounted in it", "contains the mount point", func(dir string, a *Adoption) func() {
 			must(t, unix.Mount("hanode-test", a.From+"/sub/deep", "tmpfs", 0, ""))
-			return func() { unix.Unmount(a.From+"/sub/deep", 0) }
+			return func() { nstest.Unmount(a.From + "/sub/deep") }
 		})
 		refuse("it is a mount point", "is a mount point and cannot be renamed", func(dir string, a *Adoption) func() {
 			must(t, os.Rename(a.From, dir+"/x"))
 			must(t, os.Mkdir(a.From, 0o755))
 			must(t, unix.Mount("hanode-test", a.From, "tmpfs", 0, ""))
 			return func() {
-				unix.Unmount(a.From, 0)
+				nstest.Unmount(a.From)
 				os.Remove(a.From)
 				os.Rename(dir+"/x", a.From)
 			}
@@ -230,7 +232,7 @@ func TestAdoptionsThatAreRefused(t *testing.T) {
 			must(t, os.Mkdir(dir+"/m", 0o755))
 			must(t, unix.Mount("hanode-test", dir+"/m", "tmpfs", 0, ""))
 			a.Backing = dir + "/m/back"
-			return func() { unix.Unmount(dir+"/m", 0) }
+			return func() { nstest.Unmount(dir + "/m") }
 		})
 		refuse("a file that may not be changed", "chattr -ia", func(dir string, a *Adoption) func() {
 			f, err := os.Open(a.From + "/sub/f")
@@ -290,13 +292,13 @@ func TestBackingDirectoriesThatAreRefused(t *testing.T) {
 			must(t, os.Mkdir(dir+"/tree/m", 0o755))
 			must(t, unix.Setxattr(dir+"/tree/m", idXattr, idBytes(2), 0))
 			must(t, unix.Mount("hanode-test", dir+"/tree/m", "tmpfs", 0, ""))
-			return func() { unix.Unmount(dir+"/tree/m", 0) }
+			return func() { nstest.Unmount(dir + "/tree/m") }
 		})
 		refuse("the same file system is mounted in the tree again", "is a mount point", func(dir string, _ *Options) func() {
 			must(t, os.Mkdir(dir+"/tree/m", 0o755))
 			must(t, unix.Setxattr(dir+"/tree/m", idXattr, idBytes(2), 0))
 			must(t, unix.Mount(dir+"/limbo", dir+"/tree/m", "", unix.MS_BIND, ""))
-			return func() { unix.Unmount(dir+"/tree/m", 0) }
+			return func() { nstest.Unmount(dir + "/tree/m") }
 		})
 		refuse("two files with one id", "as another file in the volume", func(dir string, _ *Options) func() {
 			for _, f := range []string{"a", "b"} {

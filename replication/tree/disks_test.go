@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/internal/test/nstest"
 	"github.com/hanode/hanode/replication"
 )
 
@@ -35,7 +36,8 @@ func mountImage(t testing.TB, size int64, mkfs ...string) string {
 			t.Skipf("it cannot be made here: %v", err)
 		}
 	}
-	hold := mountedWithUnmountFlags(t, "tmpfs", unix.MNT_DETACH, tmpfsOn) // the loop device keeps it busy for as long as any process has the device open
+	detach := func(dir string) error { return unix.Unmount(dir, unix.MNT_DETACH) }
+	hold := mountedWithUnmount(t, "tmpfs", detach, tmpfsOn) // the loop device keeps it busy for as long as any process has the device open
 	img := filepath.Join(hold, "disk.img")
 	if err := os.WriteFile(img, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -56,10 +58,10 @@ func mountImage(t testing.TB, size int64, mkfs ...string) string {
 
 func mounted(t testing.TB, what string, mount func(dir string) error) string {
 	t.Helper()
-	return mountedWithUnmountFlags(t, what, 0, mount)
+	return mountedWithUnmount(t, what, nstest.Unmount, mount)
 }
 
-func mountedWithUnmountFlags(t testing.TB, what string, unmountFlags int, mount func(dir string) error) string {
+func mountedWithUnmount(t testing.TB, what string, unmount, mount func(dir string) error) string {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("file ids and file handles need root")
@@ -73,7 +75,7 @@ func mountedWithUnmountFlags(t testing.TB, what string, unmountFlags int, mount 
 		t.Skipf("%s: %v", what, err)
 	}
 	t.Cleanup(func() {
-		if err := unix.Unmount(dir, unmountFlags); err != nil {
+		if err := unmount(dir); err != nil {
 			t.Errorf("unmount %s of %s: %v", what, dir, err)
 			unix.Unmount(dir, unix.MNT_DETACH)
 		}

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/internal/test/nstest"
 )
 
 func TestTheMountInstanceIsTheSameThroughEveryMountPoint(t *testing.T) {
@@ -19,7 +21,7 @@ func TestTheMountInstanceIsTheSameThroughEveryMountPoint(t *testing.T) {
 			if got := MountInstance(bound); got != first {
 				t.Errorf("a bind mount is instance %d, not %d", got, first)
 			}
-			must(t, unix.Unmount(bound, 0))
+			must(t, nstest.Unmount(bound))
 		})
 	}
 }

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/internal/test/nstest"
 	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/volume"
@@ -287,7 +288,7 @@ func init() {
 				time.Sleep(time.Millisecond) // of use
 				err = f.Close()
 			}
-			if err := errors.Join(err, unix.Unmount(dir, 0)); err != nil {
+			if err := errors.Join(err, nstest.Unmount(dir)); err != nil {
 				return err
 			}
 			select {

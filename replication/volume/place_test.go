@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/internal/test/nstest"
 	"github.com/hanode/hanode/replication/volume"
 )
 
@@ -36,7 +37,7 @@ func TestAVolumeThatWasUnmountedIsPutBackAsItWas(t *testing.T) {
 		t.Fatalf("nothing was wrong: %v, %v", again, err)
 	}
 	for range 3 {
-		if err := unix.Unmount(m.dir, 0); err != nil {
+		if err := nstest.Unmount(m.dir); err != nil {
 			t.Fatal(err)
 		}
 		if again, err := m.PutBack(); !again || err != nil {

@@ -53,7 +53,7 @@ func TestWhatADeadVolumeServerLeftIsUnmountedAndNothingElse(t *testing.T) {
 	if _, err := os.Stat(his); err != nil {
 		t.Errorf("what somebody had mounted over it is gone: %v", err)
 	}
-	if err := unix.Unmount(at, 0); err != nil {
+	if err := nstest.Unmount(at); err != nil {
 		t.Fatal(err)
 	}
 	if err := Unmount([]string{at}); err != nil {

@@ -160,7 +160,7 @@ func hostMishaps() []mishap {
 				x.sh(x.standby, "mount --bind /proc/sys /proc/sys; mount -o remount,bind,ro /proc/sys")
 				x.must(x.prod.startDaemon(x.ctx, x.standby))
 			},
-			undo: func(x *trial) { x.sh(x.standby, "umount /proc/sys") },
+			undo: func(x *trial) { x.sh(x.standby, "umount -l /proc/sys") },
 			want: screen{protection: api.Protected + "|" + api.Degraded}, lasts: 2 * time.Second},
 	}
 	return append(alone(volumeLane, rows), alone(networkLane, late)...)
@@ -224,7 +224,7 @@ func operatorMishaps() []mishap {
 				x.sh(x.standby, "mount --bind /proc/sys /proc/sys; mount -o remount,bind,ro /proc/sys")
 				x.applied(x.prod.spec()+"service \"new\" {\n  nodes = [\"a\", \"b\"]\n  vip \"10.99.0.100/24\" {}\n}\n", "/proc/sys/net/ipv4/conf/lan0/arp_ignore")
 			},
-			undo: func(x *trial) { x.sh(x.standby, "umount /proc/sys"); x.sh(both, "ip link del lan0") },
+			undo: func(x *trial) { x.sh(x.standby, "umount -l /proc/sys"); x.sh(both, "ip link del lan0") },
 			want: quiet},
 		{name: "a service with files gets another environment four times",
 			do: func(x *trial) {

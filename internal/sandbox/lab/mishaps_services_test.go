@@ -292,7 +292,7 @@ func volumeMishaps() []mishap {
 		{name: "the volume is unmounted on the standby", do: func(x *trial) { x.sh(x.standby, "umount -l $srv/data") },
 			want: screen{protection: api.Protected}, lasts: time.Second},
 		{name: "something is mounted over the volume of the standby",
-			do: func(x *trial) { x.sh(x.standby, "mount -t tmpfs tmpfs $srv/data") }, undo: func(x *trial) { x.sh(x.standby, "umount $srv/data") },
+			do: func(x *trial) { x.sh(x.standby, "mount -t tmpfs tmpfs $srv/data") }, undo: func(x *trial) { x.sh(x.standby, "umount -l $srv/data") },
 			want: screen{protection: api.Degraded, words: []string{"$srv/data"}}},
 		{name: "a shell stands in the volume at a switchover",
 			do: func(x *trial) {

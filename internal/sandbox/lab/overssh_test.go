@@ -120,7 +120,7 @@ func TestWhatStandsInTheWayIsSaidBeforeAnythingIsChanged(t *testing.T) {
 
 	for _, c := range []struct{ name, before, after, more, words string }{
 		{"no systemd", "mv /run/systemd/system /run/systemd/away", "mv /run/systemd/away /run/systemd/system", "", "the machine is not running systemd"},
-		{"a full disk", "mount -t tmpfs -o size=8m tmpfs /var/lib", "umount /var/lib", "", "not enough disk space: 8 MiB free in /var/lib"},
+		{"a full disk", "mount -t tmpfs -o size=8m tmpfs /var/lib", "umount -l /var/lib", "", "not enough disk space: 8 MiB free in /var/lib"},
 		{"a member of another cluster", "/root/bin/hanode init --name x --advertise 10.0.0.12 --cluster other", "rm -r /var/lib/hanode", "", "the machine is already node x of cluster other"},
 		{"what is left of a member", "mkdir -p /var/lib/hanode/raft; touch /var/lib/hanode/raft/raft.db", "rm -r /var/lib/hanode", "", "leftover state from a member whose identity file is missing"},
 		{"the port is taken", "python3 -m http.server 7400 </dev/null >/dev/null 2>&1 3>&- 4>&- 5>&- 6>&- & echo $! > /run/taker; until ss -Hltn sport = :7400 | grep -q .; do sleep 0.1; done", "kill -9 $(cat /run/taker); while ss -Hltn sport = :7400 | grep -q .; do sleep 0.1; done", "", "port 7400 (tcp) is already in use"},

@@ -118,6 +118,6 @@ func full(p *play) {
 	p.must(p.waitProtected(p.ctx, protectedWithin))
 	p.stillThere(p.begin)
 	p.killDaemon(p.standby)
-	p.sh(p.standby, "rm -f %[1]s/ballast; cp -a %[1]s %[2]s; umount %[1]s; rm -r %[1]s; mv %[2]s %[1]s", raft, aside)
+	p.sh(p.standby, "rm -f %[1]s/ballast; cp -a %[1]s %[2]s; umount -l %[1]s; rm -r %[1]s; mv %[2]s %[1]s", raft, aside)
 	p.must(p.startDaemon(p.ctx, p.standby))
 }

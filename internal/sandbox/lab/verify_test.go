@@ -166,7 +166,7 @@ func TestVerifyFindsFaultsOfARealMachine(t *testing.T) {
 	onlyForVerify(t)
 	o := verifyOffice(t)
 	for _, f := range []struct{ key, state, plant, undo string }{
-		{"program.noexec/app/b", api.VerifyFail, "mount --bind /usr/local/bin/app /usr/local/bin/app && mount -o remount,bind,noexec /usr/local/bin/app", "umount /usr/local/bin/app"},
+		{"program.noexec/app/b", api.VerifyFail, "mount --bind /usr/local/bin/app /usr/local/bin/app && mount -o remount,bind,noexec /usr/local/bin/app", "umount -l /usr/local/bin/app"},
 		{"program.permission/app/b", api.VerifyFail, "chmod 700 /usr/local/bin/app", installApp},
 		{"program.format/app/b", api.VerifyFail, "truncate -s 5000 /usr/local/bin/app", installApp},
 		{"program.installed/app/b", api.VerifyFail, "rm /usr/local/bin/app", installApp},

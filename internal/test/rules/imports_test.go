@@ -209,7 +209,7 @@ var mayImport = map[string][]string{
 	"internal/test/browser":    {},
 	"internal/sandbox/daemons": {"contrib/routes"},
 	"internal/test/leaktest":   {"internal/test/tier"},
-	"internal/test/nstest":     {},
+	"internal/test/nstest":     {"internal/test/tier"},
 	"internal/test/seed":       {},
 	"internal/test/stall":      {},
 	"internal/test/tier":       {},

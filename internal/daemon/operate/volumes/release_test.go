@@ -10,6 +10,7 @@ import (
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/disks"
+	"github.com/hanode/hanode/internal/test/nstest"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
 	"github.com/hanode/hanode/replication/tree"
@@ -29,7 +30,7 @@ func TestAReleaseWaitsForTheEndOfTheVolumesServer(t *testing.T) {
 			return f.Close, unix.Flock(int(f.Fd()), unix.LOCK_EX)
 		},
 		"the volume is still mounted": func(at disks.Place) (func() error, error) {
-			return func() error { return unix.Unmount(at.Path, 0) }, unix.Mount("hanode-test", at.Path, "tmpfs", 0, "")
+			return func() error { return nstest.Unmount(at.Path) }, unix.Mount("hanode-test", at.Path, "tmpfs", 0, "")
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
