@@ -86,7 +86,7 @@ func (w *crashWorld) awaitFailure(n *crashNode, text string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !slices.ContainsFunc(w.failed, func(s string) bool { return strings.Contains(s, text) }) {
-		w.t.Fatalf("it reported %q, want %q", w.failed, text)
+		w.t.Fatalf("it reported %q, want %q:\n%s", w.failed, text, &n.log)
 	}
 	w.failed = nil
 }

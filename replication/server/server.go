@@ -182,6 +182,10 @@ func (s *Server) listen() {
 	defer close(s.heard)
 	for {
 		m, err := s.wire.receive()
+		if errors.Is(err, syscall.ECONNRESET) {
+			// The server exited with unread requests. Linux reports that once, before the queued messages, which may say why it exited.
+			m, err = s.wire.receive()
+		}
 		if err != nil {
 			s.hangUp()
 			return

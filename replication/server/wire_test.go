@@ -94,3 +94,21 @@ func TestReceivedDescriptorsAreNeitherInheritedNorLeaked(t *testing.T) {
 	wantEqual(t, "flags", flags, unix.FD_CLOEXEC)
 	wantErr(t, errOf(rightsOf(append(rights(), unix.UnixCredentials(new(unix.Ucred))...))), "invalid argument")
 }
+
+func TestAFailureIsReportedIfTheServerExitsWithAnUnreadRequest(t *testing.T) {
+	ours, file, err := pair()
+	noErr(t, err)
+	theirs, err := wireOf(file)
+	noErr(t, err)
+	noErr(t, file.Close())
+	noErr(t, ours.send(message{Kind: kindAlive, Seq: 1}))
+	noErr(t, theirs.send(message{Kind: kindFailed, Text: "the disk is full"}))
+	theirs.close()
+
+	var reported string
+	s := attach(Config{Events: Events{Failed: func(text string) { reported = text }}}, ours)
+	s.wg.Wait()
+	if reported != "the disk is full" {
+		t.Errorf("the daemon received the failure %q", reported)
+	}
+}
