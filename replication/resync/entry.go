@@ -52,14 +52,7 @@ func (t *target) replace(dir FileID, i *tree.Item, was FileID) (here tree.Item, 
 	if err := t.t.Unplace(dir, i.Name); err != nil { // also of what has no file id
 		return here, false, err
 	}
-	here, err = t.t.Inode(i.ID)
-	if err == nil && !here.SameKind(i) {
-		if err := t.t.Discard(i.ID); err != nil {
-			return here, false, err
-		}
-		err = unix.ESTALE
-	}
-	if err == nil {
+	if here, err = t.reusable(i); err == nil {
 		if err = t.t.Place(i.ID, dir, i.Name); err == nil {
 			t.placed++
 			return here, false, nil
@@ -73,6 +66,31 @@ func (t *target) replace(dir FileID, i *tree.Item, was FileID) (here tree.Item, 
 		return *i, true, t.apply(i.Creation(dir))
 	}
 	return here, false, err
+}
+
+// reusable returns this replica's inode with the ID of i, or ESTALE if there is none. After a fork, the ID can belong
+// to an inode of another kind, which is discarded. The entries of such a directory move to limbo first, because some
+// of them may have been visited by ID already. clear removes those that the source does not have.
+func (t *target) reusable(i *tree.Item) (tree.Item, error) {
+	here, err := t.t.Inode(i.ID)
+	if err != nil || here.SameKind(i) {
+		return here, err
+	}
+	if here.Type == unix.S_IFDIR {
+		entries, err := t.entries(i.ID)
+		if err != nil {
+			return here, err
+		}
+		for _, e := range entries {
+			if err := t.t.Unplace(i.ID, e.Name); err != nil {
+				return here, err
+			}
+		}
+	}
+	if err := t.t.Discard(i.ID); err != nil {
+		return here, err
+	}
+	return here, unix.ESTALE
 }
 
 // visit brings an inode to the source's state. here is what it is; of one that was created only size and access time differ.
@@ -239,13 +257,7 @@ func (t *target) visitByID(i *tree.Item) error {
 		return nil
 	}
 	t.byID++
-	here, err := t.t.Inode(i.ID)
-	if err == nil && !here.SameKind(i) {
-		if err := t.t.Discard(i.ID); err != nil {
-			return err
-		}
-		err = unix.ESTALE
-	}
+	here, err := t.reusable(i)
 	if err != nil && !gone(err) {
 		return err
 	}

@@ -341,7 +341,11 @@ func live(disk string, seed uint64) (rounds int, r Result, err error) {
 	full := seed%3 != 0
 	for i := range both + h.author.rnd.IntN(300) {
 		if i == both && seed%3 == 1 { // the follower goes a way of its own for a while
-			other := h.author.clone(seed+1000, 1<<32)
+			next := h.author.next // both sides give the same IDs to different files
+			if seed%2 == 0 {
+				next = 1 << 32
+			}
+			other := h.author.clone(seed+1000, next)
 			for range 100 {
 				op := other.write()
 				if _, err := h.to.Apply(&op); err != nil {
