@@ -6,8 +6,13 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"runtime"
+	"strconv"
+	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/base/cgroup/lineage"
@@ -144,22 +149,60 @@ func TestGuardEnforcesADeadlineThatPassesDuringAScan(t *testing.T) {
 	}
 }
 
-func TestGuardHuntsUntilNothingIsFoundAndReportsItOnce(t *testing.T) {
-	l, b := startLocal(t), newBench(t)
+// hunterOf returns a Hunter for the processes that enter the group from now on.
+func hunterOf(t *testing.T, group *cgroup.Group) *lineage.Hunter {
+	t.Helper()
 	tracker, err := lineage.Open()
 	if err != nil {
 		t.Skip(err)
 	}
-	defer tracker.Close()
+	t.Cleanup(func() { tracker.Close() })
 	var fds []int
 	for _, f := range must(tracker.Files()) {
-		defer f.Close()
+		t.Cleanup(func() { f.Close() })
 		fds = append(fds, int(f.Fd()))
 	}
-	if err := errors.Join(tracker.Watch(l.group.ID()), tracker.SetHandled(l.group.ID(), 99)); err != nil {
+	if err := errors.Join(tracker.Watch(group.ID()), tracker.SetHandled(group.ID(), 99)); err != nil {
 		t.Fatal(err)
 	}
-	b.hunter = lineage.NewHunter(fds)
+	return lineage.NewHunter(fds)
+}
+
+// A real-time process on the hunter's CPU exits before the system call that kills it returns.
+func TestAProcessThatExitsImmediatelyCountsAsFound(t *testing.T) {
+	l := startLocal(t)
+	hunter := hunterOf(t, l.group)
+	sleeperVia(t, l.group, l.group)
+	pid := must(strconv.Atoi(strings.TrimSpace(string(must(os.ReadFile(l.group.Path() + "/run/cgroup.procs"))))))
+	if err := unix.SchedSetAttr(pid, &unix.SchedAttr{Policy: unix.SCHED_FIFO, Priority: 1}, 0); err != nil {
+		t.Skipf("needs real-time scheduling: %v", err)
+	}
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	var all, one unix.CPUSet
+	if err := unix.SchedGetaffinity(0, &all); err != nil {
+		t.Fatal(err)
+	}
+	defer unix.SchedSetaffinity(0, &all)
+	for cpu := 0; one.Count() == 0; cpu++ {
+		if all.IsSet(cpu) {
+			one.Set(cpu)
+		}
+	}
+	if err := errors.Join(unix.SchedSetaffinity(0, &one), unix.SchedSetaffinity(pid, &one)); err != nil {
+		t.Fatal(err)
+	}
+
+	kill := func() (found bool) { return hunter.Kill([]uint64{l.group.ID()}, func() {}) }
+	if !kill() {
+		t.Error("the scan that killed the process reported that it found nothing")
+	}
+	until(t, "a scan that ignores the zombie", func() bool { return !kill() })
+}
+
+func TestGuardHuntsUntilNothingIsFoundAndReportsItOnce(t *testing.T) {
+	l, b := startLocal(t), newBench(t)
+	b.hunter = hunterOf(t, l.group)
 	b.services = []service{{no: 7, chase: chase{id: l.group.ID()}, watch: watch{killed: true, deadline: benchDeadline}}}
 	s := &b.services[0]
 	for _, after := range []time.Duration{ms, time.Second, time.Second + giveUpAfter} {

@@ -53,9 +53,10 @@ func (h *Hunter) killIfMarked(pid int, ids []uint64) bool {
 	mark := markOf(h.marks, int(fd)).Path[0]
 	for _, id := range ids {
 		if id == mark {
-			unix.RawSyscall6(unix.SYS_PIDFD_SEND_SIGNAL, fd, uintptr(unix.SIGKILL), 0, 0, 0, 0)
+			// Poll before the signal, because the process can exit as soon as it is killed.
 			poll, now := unix.PollFd{Fd: int32(fd), Events: unix.POLLIN}, unix.Timespec{}
 			exited, _, _ := unix.RawSyscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&poll)), 1, uintptr(unsafe.Pointer(&now)), 0, 0, 0)
+			unix.RawSyscall6(unix.SYS_PIDFD_SEND_SIGNAL, fd, uintptr(unix.SIGKILL), 0, 0, 0, 0)
 			return exited != 1
 		}
 	}
