@@ -103,12 +103,25 @@ func TestTCPFailsAtItsTimeoutIfTheQueueIsFull(t *testing.T) {
 
 func TestAConnectionThatMeetsItselfIsNoSuccess(t *testing.T) {
 	// Bound and connected to the same port: what the kernel may choose by itself in its ephemeral range.
-	port := listen(t).Addr().(*net.TCPAddr).Port // of 127.0.38.1, and free on 127.0.38.2
-	var l net.Dialer
-	l.LocalAddr = &net.TCPAddr{IP: net.IPv4(127, 0, 38, 2), Port: port}
-	c, err := l.Dial("tcp", fmt.Sprintf("127.0.38.2:%d", port))
+	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
+		t.Fatal(err)
+	}
+	socket := os.NewFile(uintptr(fd), "socket")
+	defer socket.Close()
+	if err := unix.Bind(fd, &unix.SockaddrInet4{Addr: [4]byte{127, 0, 38, 2}}); err != nil {
+		t.Fatal(err)
+	}
+	own, err := unix.Getsockname(fd)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := unix.Connect(fd, own); err != nil {
 		t.Fatalf("the kernel does not connect a socket to itself any more: %v", err)
+	}
+	c, err := net.FileConn(socket)
+	if err != nil {
+		t.Fatal(err)
 	}
 	defer c.Close()
 	if !itself(c) || itself(pair(t)) {
