@@ -69,28 +69,43 @@ func (t *target) replace(dir FileID, i *tree.Item, was FileID) (here tree.Item, 
 }
 
 // reusable returns this replica's inode with the ID of i, or ESTALE if there is none. After a fork, the ID can belong
-// to an inode of another kind, which is discarded. The entries of such a directory move to limbo first, because some
-// of them may have been visited by ID already. clear removes those that the source does not have.
+// to an inode of another kind. That one is discarded with everything below it, except what was visited by ID already.
 func (t *target) reusable(i *tree.Item) (tree.Item, error) {
 	here, err := t.t.Inode(i.ID)
 	if err != nil || here.SameKind(i) {
 		return here, err
 	}
-	if here.Type == unix.S_IFDIR {
-		entries, err := t.entries(i.ID)
-		if err != nil {
+	for dirs := []FileID{i.ID}; here.Type == unix.S_IFDIR && len(dirs) > 0; {
+		below, err := t.parkVisited(dirs[0])
+		if err != nil && !gone(err) {
 			return here, err
 		}
-		for _, e := range entries {
-			if err := t.t.Unplace(i.ID, e.Name); err != nil {
-				return here, err
-			}
-		}
+		dirs = append(dirs[1:], below...)
 	}
 	if err := t.t.Discard(i.ID); err != nil {
 		return here, err
 	}
 	return here, unix.ESTALE
+}
+
+// parkVisited takes the visited inodes out of a directory that will be removed, and returns its remaining subdirectories.
+func (t *target) parkVisited(dir FileID) (subdirs []FileID, err error) {
+	entries, err := t.entries(dir)
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range entries {
+		switch {
+		case t.visited.has(e.ID):
+			t.taken++
+			if err := t.t.Unplace(dir, e.Name); err != nil {
+				return nil, err
+			}
+		case e.Type == unix.S_IFDIR:
+			subdirs = append(subdirs, e.ID)
+		}
+	}
+	return subdirs, nil
 }
 
 // visit brings an inode to the source's state. here is what it is; of one that was created only size and access time differ.
@@ -341,14 +356,7 @@ func (t *target) clear() error {
 		} else if err != nil {
 			return err
 		}
-		es, err := t.entries(id)
-		for i := range es {
-			if err == nil && t.visited.has(es[i].ID) {
-				t.taken++
-				err = t.t.Unplace(id, es[i].Name)
-			}
-		}
-		if err != nil {
+		if _, err := t.parkVisited(id); err != nil {
 			return err
 		}
 	}
