@@ -130,6 +130,7 @@ type service struct {
 	closer   *lease.Coordinator // promises for an epoch that nobody follows, while voters change
 	released map[cluster.Epoch]released
 	wanted   cluster.Instant // when an operator last started it
+	excluded cluster.Instant // since when the target of the move has been unable to take over; 0: it is able, or there is none
 	holding  bool
 	verdict  string // why nothing moves, as last decided
 }

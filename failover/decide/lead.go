@@ -156,6 +156,7 @@ func (c *Core) decide(view *plan.View, v *service) {
 		return
 	}
 	f := c.facts(v)
+	f.AwaitTarget = c.awaitsTarget(view, v, f)
 	d := view.Decide(f)
 	v.verdict, v.data.awaited = d.Sentence, d.Awaited
 	switch {
@@ -178,6 +179,19 @@ func (c *Core) decide(view *plan.View, v *service) {
 			}
 		}
 	}
+}
+
+// awaitsTarget reports whether the target of a move has been unable to take over for less than one TTL. After a Release, no lease
+// delays the Grant, so even a short pause of the target or of the leader would otherwise send the service to another node.
+func (c *Core) awaitsTarget(view *plan.View, v *service, f *plan.Service) bool {
+	if view.ExcludesTarget(f) == "" {
+		v.excluded = 0
+		return false
+	}
+	if v.excluded == 0 {
+		v.excluded = c.now
+	}
+	return c.now.Sub(v.excluded) < c.timing.TTL
 }
 
 // zero is the zero of the time line: when the order was given, or when the service was last served, as far as this member knows.
@@ -377,7 +391,7 @@ func (c *Core) policy() string {
 
 func (c *Core) dropMoves() {
 	for _, v := range c.svcs {
-		v.move, v.closer, v.holding, v.verdict, v.data.awaited = nil, nil, false, "", 0
+		v.move, v.closer, v.holding, v.verdict, v.data.awaited, v.excluded = nil, nil, false, "", 0, 0
 	}
 	c.settling = false
 }

@@ -65,6 +65,8 @@ type Service struct {
 	Why      string                      // the releasing side's reason
 	By       string                      // who ordered it
 
+	AwaitTarget bool // Target cannot take over now, but the leader is still waiting for it
+
 	Lag       map[cluster.MemberNo]int64 // bytes that each other copy of the data lacks, on the active
 	PowerLost bool                       // every copy that was in sync was rebooted: the one that has found most durable goes on
 	Durable   []lock.Durable             // what they have found
@@ -131,7 +133,7 @@ type Verdict struct {
 	GaveUp    bool              // the active node handed the service over on its own initiative
 	Hold      bool              // too many automatic failovers: hold the service
 	Blocked   bool              // it stays down until an operator acts or a replica is repaired
-	Awaited   cluster.MemberNo  // gets the service as soon as its replica is open
+	Awaited   cluster.MemberNo  // gets the service as soon as it is eligible and its replica is open
 	Sentence  string            // the reason, for people: why it moves, or why it does not
 	WhyNot    []string          // why not the other nodes
 	By        string
@@ -204,6 +206,9 @@ func (v *View) Decide(s *Service) Verdict {
 		return Verdict{Blocked: true, Sentence: v.asks(s)}
 	}
 	automatic := s.hasRun() && !(planned && (s.By != "policy" || s.Kind != "failover")) && !s.Approved
+	if s.AwaitTarget {
+		return Verdict{Awaited: s.Target, Sentence: "waiting for the target of the move: " + v.ExcludesTarget(s)}
+	}
 	to, whyNot := v.choose(s)
 	if automatic && to != nil && to.No != h.Node && v.Spent(s) {
 		return Verdict{Hold: true, Sentence: fmt.Sprintf("failover limit reached (recent automatic failovers: %d)", s.Moves)}
@@ -241,6 +246,16 @@ func (v *View) Decide(s *Service) Verdict {
 		out.Sentence += ". " + s.Approver + " approved the failover"
 	}
 	return out
+}
+
+// ExcludesTarget returns why the target of a planned move cannot take over, or "".
+func (v *View) ExcludesTarget(s *Service) string {
+	m := v.Member(s.Target)
+	if m == nil || s.Spec == nil {
+		return ""
+	}
+	why, _ := v.rank(s, m, m.Name, 0)
+	return why
 }
 
 // Spent says that the service has failed over so often of late that the next time holds it.
