@@ -3,6 +3,7 @@ package lab
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -100,7 +101,9 @@ func (k *keeper) rewindAct(ctx context.Context, r *Report, out io.Writer) error 
 	began := time.Now()
 	_, err := k.command(ctx, nodeA, "rewind", "to", ledgerName, m.Point, "--yes")
 	if err != nil {
-		return err
+		decision, explainErr := k.command(ctx, nodeA, "explain", ledgerName)
+		fmt.Fprintf(out, "\n%s\n", decision)
+		return errors.Join(err, explainErr)
 	}
 	// PostgreSQL opens its port before its crash recovery has finished.
 	if m.After, err = onActive("for i in $(seq 600); do " + count + " && exit; sleep 0.1; done; exit 1"); err != nil {
