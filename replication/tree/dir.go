@@ -98,9 +98,21 @@ func eachName(fd int, buf []byte, fn func(name string, typ uint32, off uint64) e
 			name, _, _ := bytes.Cut(b[19:end], []byte{0})
 			off, typ := binary.NativeEndian.Uint64(b[8:]), uint32(b[18])<<12
 			b = b[end:]
-			if s := string(name); s != "." && s != ".." {
-				err = fn(s, typ, off)
+			s := string(name)
+			if s == "." || s == ".." {
+				continue
 			}
+			if typ == unix.DT_UNKNOWN { // ext4 without the feature filetype, or XFS with ftype=0
+				st, err := fstatat(fd, s)
+				if err == unix.ENOENT {
+					continue
+				}
+				if err != nil {
+					return err
+				}
+				typ = st.Mode & unix.S_IFMT
+			}
+			err := fn(s, typ, off)
 			if err == io.EOF {
 				return nil
 			}

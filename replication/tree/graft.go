@@ -225,7 +225,7 @@ func (t *Tree) uproot(n *inode) error {
 	}
 	name := ""
 	err = eachName(up, make([]byte, 1<<15), func(s string, typ uint32, _ uint64) error {
-		if typ == unix.S_IFDIR || typ == 0 {
+		if typ == unix.S_IFDIR {
 			if id, err := idAt(up, s); err == nil && id == n.id {
 				name = s
 			}

@@ -189,11 +189,6 @@ func (s *scan) name(dir FileID, fd int, name string, typ uint32) (FileID, error)
 		return 0, nil // another name of it
 	}
 	t.sawID(id)
-	if typ == 0 { // a file system that does not say
-		if st, err := fstatat(fd, name); err == nil {
-			typ = st.Mode & unix.S_IFMT
-		}
-	}
 	if typ == unix.S_IFDIR {
 		return id, nil
 	}
