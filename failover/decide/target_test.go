@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -87,5 +88,16 @@ func TestATargetThatStaysUnreachableIsPassedOver(t *testing.T) {
 	timing := k.c.timing
 	if g := k.granting(timing.Kick+timing.TTL+2*planEvery, k.beatOfB); g == nil || g.Grant.To.Node != b {
 		t.Fatalf("granted: %+v", g)
+	}
+}
+
+// A reservation would displace the services that are allowed to run there.
+func TestAnExcludedTargetIsNotReserved(t *testing.T) {
+	k := releasedForRewind(t)
+	k.granting(k.c.timing.TTL, k.beatOfB)
+	view := k.c.view()
+	k.c.neighbours(view)
+	if web := view.Others[0]; web.Name != "web" || web.Coming != 0 || !strings.Contains(k.c.find(1).verdict, "waiting for the target") {
+		t.Errorf("%s is expected on member %d, verdict: %s", web.Name, web.Coming, k.c.find(1).verdict)
 	}
 }

@@ -133,7 +133,7 @@ type Verdict struct {
 	GaveUp    bool              // the active node handed the service over on its own initiative
 	Hold      bool              // too many automatic failovers: hold the service
 	Blocked   bool              // it stays down until an operator acts or a replica is repaired
-	Awaited   cluster.MemberNo  // gets the service as soon as it is eligible and its replica is open
+	Awaited   cluster.MemberNo  // gets the service as soon as its replica is open
 	Sentence  string            // the reason, for people: why it moves, or why it does not
 	WhyNot    []string          // why not the other nodes
 	By        string
@@ -206,8 +206,8 @@ func (v *View) Decide(s *Service) Verdict {
 		return Verdict{Blocked: true, Sentence: v.asks(s)}
 	}
 	automatic := s.hasRun() && !(planned && (s.By != "policy" || s.Kind != "failover")) && !s.Approved
-	if s.AwaitTarget {
-		return Verdict{Awaited: s.Target, Sentence: "waiting for the target of the move: " + v.ExcludesTarget(s)}
+	if s.AwaitTarget { // without Awaited, which would reserve a node that the service may not use
+		return Verdict{Sentence: "waiting for the target of the move: " + v.ExcludesTarget(s)}
 	}
 	to, whyNot := v.choose(s)
 	if automatic && to != nil && to.No != h.Node && v.Spent(s) {
