@@ -30,7 +30,7 @@ func (t *Tree) shown(id FileID, n *inode, st *unix.Stat_t) Stat {
 		}
 	}
 	if t.limbo.has(id) {
-		s.Nlink--
+		s.Nlink -= min(s.Nlink, 1) // 0 while a Forget is removing it
 		if st.Mode&unix.S_IFMT == unix.S_IFDIR {
 			s.Nlink = 0
 		}
@@ -76,15 +76,14 @@ func (t *Tree) Lookup(parent FileID, name string) (FileID, Stat, error) {
 		return 0, Stat{}, err
 	}
 	unlock := t.rlockDir(parent)
+	defer unlock() // shown must not see the inode in limbo after the name was found
 	st, err := fstatat(fd, name)
 	if err != nil {
-		unlock()
 		return 0, Stat{}, err
 	}
 	id, err := idAt(fd, name)
 	n := t.cache.cached(id)
 	changed := t.changeTimeAt(n, fd, name, &st)
-	unlock()
 	switch {
 	case err != nil:
 		return 0, Stat{}, fail("look up a name", parent, err)
