@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"time"
 
@@ -21,10 +20,12 @@ func doors() []situation {
 	return []situation{
 		{name: "door: a second daemon, a taken port, a used token", play: func(p *play) {
 			b := p.standby
-			before := digest(p.dataDir(b))
+			before := p.startupFiles(b)
 			p.refused(b, 1, "in use by a running daemon", "run", "--data", p.dataDir(b))
 			p.refused(b, 3, "is already the state directory of "+b, "init", "--name", "x", "--data", p.dataDir(b), "--advertise", address(b, 0))
-			p.check(digest(p.dataDir(b)) == before, "the state directory of %s was changed by who was refused", b)
+			for name, content := range p.startupFiles(b) {
+				p.check(content == before[name], "a refused command changed %s in the state directory of %s", name, b)
+			}
 
 			other := filepath.Join(p.host(b).Dir(), "other")
 			_, err := p.command(p.ctx, b, "init", "--name", "x", "--cluster", "other", "--data", other, "--advertise", fmt.Sprintf("%s:%d", address(b, 0), memberPort))
@@ -142,14 +143,23 @@ func (p *play) flip(file, after string) {
 	p.must(os.WriteFile(file, b, 0o600))
 }
 
-// rewrittenRE matches the files of a state directory that a running daemon can write at any time, and their temporary files.
-var rewrittenRE = regexp.MustCompile(`^/raft/|/ballast$|/\.?(last-|verify-|peers\.json)`)
+// startupFiles returns the contents of the files that init or the start of a daemon writes. The running daemon rewrites others at any time.
+func (p *play) startupFiles(host string) map[string]string {
+	p.Helper()
+	files := map[string]string{}
+	for _, name := range []string{"VERSION", "identity.json", "incarnation", "node.key", "node.crt", "ca.key", "ca.crt", "raft-begun", "cgroup"} {
+		content, err := os.ReadFile(filepath.Join(p.dataDir(host), name))
+		p.must(err)
+		files[name] = string(content)
+	}
+	return files
+}
 
-// digest is a sum over the names and contents of a tree, without what a running daemon changes all the time.
+// digest is a sum over the names and contents of a tree, without the ballast.
 func digest(dir string) string {
 	h := sha256.New()
 	_ = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || !d.Type().IsRegular() || rewrittenRE.MatchString(strings.TrimPrefix(path, dir)) {
+		if err != nil || !d.Type().IsRegular() || d.Name() == "ballast" {
 			return nil
 		}
 		b, _ := os.ReadFile(path)
