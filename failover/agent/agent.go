@@ -157,7 +157,8 @@ func run(ctx context.Context, specs []cluster.CheckSpec, d Deps, p prober, onCha
 	return nil
 }
 
-// watch tells all loops when role or life have changed.
+// watch wakes the loops whose conditions have changed. It compares with what each loop saw, because a loop can also see a change
+// that is undone before watch looks again.
 func watch(ctx context.Context, d *Deps, loops []*loop) {
 	every := lookEvery
 	if d.Turn != nil {
@@ -165,21 +166,15 @@ func watch(ctx context.Context, d *Deps, loops []*loop) {
 	}
 	look := time.NewTicker(every)
 	defer look.Stop()
-	var role string
-	var life uint64
-	paused := make([]bool, len(loops))
 	for {
-		r, n := d.Role(), d.Life()
-		for i, l := range loops {
-			if p := d.Paused(l.spec.Name); r != role || n != life || p != paused[i] {
-				paused[i] = p
+		for _, l := range loops {
+			if l.moved() {
 				select {
 				case l.look <- struct{}{}:
 				default:
 				}
 			}
 		}
-		role, life = r, n
 		var turn <-chan struct{}
 		if d.Turn != nil {
 			turn = d.Turn()

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -18,7 +19,14 @@ const (
 	firstParts, secondParts = 10, 5
 )
 
-// loop runs one check. All fields belong to its goroutine.
+// conditions decide whether a check runs. Its judge starts again when they change.
+type conditions struct {
+	role   string
+	life   uint64
+	paused bool
+}
+
+// loop runs one check. All fields belong to its goroutine, except that watch calls moved.
 type loop struct {
 	spec  cluster.CheckSpec
 	d     *Deps
@@ -27,9 +35,8 @@ type loop struct {
 	judge Judge
 	look  chan struct{} // role or life may have changed
 
-	role   string
-	life   uint64
-	paused bool
+	judged atomic.Pointer[conditions] // under which the judge started; nil before the first start
+
 	here   bool            // the check runs in this role, and is not paused
 	began  cluster.Instant // of this role and life
 	next   cluster.Instant // when the next run is due
@@ -78,15 +85,20 @@ func (l *loop) run(ctx context.Context) {
 
 // moved says that role or life are others than those of the judge, or that the check was paused or is run again.
 func (l *loop) moved() bool {
-	return l.role != l.d.Role() || l.life != l.d.Life() || l.paused != l.d.Paused(l.spec.Name)
+	judged := l.judged.Load()
+	return judged == nil || *judged != l.conditions()
+}
+
+func (l *loop) conditions() conditions {
+	return conditions{role: l.d.Role(), life: l.d.Life(), paused: l.d.Paused(l.spec.Name)}
 }
 
 // begin starts a new role or life.
 func (l *loop) begin() {
 	now := l.d.Now()
-	l.role, l.life = l.d.Role(), l.d.Life()
-	l.paused = l.d.Paused(l.spec.Name)
-	l.here = slices.Contains(l.spec.From, l.role) && !l.paused
+	c := l.conditions()
+	l.judged.Store(&c)
+	l.here = slices.Contains(l.spec.From, c.role) && !c.paused
 	l.began, l.next, l.grid = now, now, now
 	if l.judge.Reset(now) {
 		l.changed()
@@ -154,7 +166,7 @@ func (l *loop) result(r Result) {
 
 func (l *loop) changed() {
 	st := l.judge.Status()
-	l.d.Log.Debug("check", "check", st.Name, "state", string(st.State), "output", st.Output, "took", st.Took, "role", l.role)
+	l.d.Log.Debug("check", "check", st.Name, "state", string(st.State), "output", st.Output, "took", st.Took, "role", l.judged.Load().role)
 	l.tell(st)
 }
 

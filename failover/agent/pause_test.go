@@ -53,3 +53,43 @@ func TestAPausedCheckIsNotRunAndStartsAnewAfterwards(t *testing.T) {
 		}
 	})
 }
+
+// The check sees the interruption when its timer fires, and the interruption ends before the next turn.
+func TestACheckRunsAgainAfterAnInterruptionBetweenTwoTurns(t *testing.T) {
+	for _, cause := range []string{"pause", "role"} {
+		t.Run(cause, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var interrupted atomic.Bool
+				var runs atomic.Int64
+				began, turn := time.Now(), make(chan struct{})
+				d := Deps{
+					Now:    func() cluster.Instant { return cluster.Instant(time.Since(began)) + 1 },
+					Turn:   func() <-chan struct{} { return turn },
+					Paused: func(string) bool { return cause == "pause" && interrupted.Load() },
+					Role: func() string {
+						if cause == "role" && interrupted.Load() {
+							return "standby"
+						}
+						return "active"
+					},
+				}.filled()
+				spec := []cluster.CheckSpec{{Name: "c", Kind: "tcp", Target: "127.0.0.1:1", Every: 100 * time.Millisecond, Timeout: time.Second, Failures: 2, From: []string{"active"}}}
+				go run(t.Context(), spec, d, func(context.Context, *cluster.CheckSpec, *Deps) Result {
+					runs.Add(1)
+					return Result{At: d.Now(), OK: true}
+				}, func(Status) {})
+
+				time.Sleep(250 * time.Millisecond)
+				interrupted.Store(true)
+				time.Sleep(200 * time.Millisecond)
+				interrupted.Store(false)
+				before := runs.Load()
+				turn <- struct{}{}
+				synctest.Wait()
+				if before == 0 || runs.Load() == before {
+					t.Errorf("the check ran %d times before the interruption, and %d times after it", before, runs.Load()-before)
+				}
+			})
+		})
+	}
+}
