@@ -64,7 +64,7 @@ func (n *Node) wantedHere() (want []wanted, joined bool) {
 		for i := range st.Services {
 			s := &st.Services[i]
 			if spec := out.spec.Service(s.Name); spec != nil && (s.Lock.Eligible.Has(c.Self()) || c.Holds(s.No)) {
-				out.want = append(out.want, wanted{s.No, *spec, s.Paused, s.MACs(spec)})
+				out.want = append(out.want, wanted{s.No, *spec, slices.Clone(s.Paused), s.MACs(spec)})
 			}
 		}
 		return out
