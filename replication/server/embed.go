@@ -49,7 +49,21 @@ func (s *Server) giveEmbedded(k Conn, c net.Conn) error {
 	s.mu.Lock()
 	s.seq++
 	k.Embedded = s.seq
+	s.given = append(s.given, c)
 	s.mu.Unlock()
 	s.embedded.passed.Store(k.Embedded, c)
 	return s.post(message{Kind: kindConn, Conn: &k})
+}
+
+// killEmbedded ends a server in this process. That server runs until it notices the end of its control socket, so its
+// connections are closed here: a killed process receives and acknowledges nothing more.
+func (s *Server) killEmbedded() {
+	s.hangUp()
+	s.mu.Lock()
+	given := s.given
+	s.given = nil
+	s.mu.Unlock()
+	for _, c := range given {
+		c.Close()
+	}
 }

@@ -71,7 +71,8 @@ type Server struct {
 	leaving bool   // it was told to end, which may take its time
 	status  string // of the process, when it has ended
 
-	embedded *host // see Embed
+	embedded *host      // see Embed
+	given    []net.Conn // to the embedded server
 }
 
 // lastWords is how long a process that has ended is listened to.
@@ -448,8 +449,8 @@ func (s *Server) Stop(ctx context.Context) error {
 
 // Kill ends the process at once; the kernel aborts its mounts.
 func (s *Server) Kill() {
-	if s.child == nil { // a server in this process ends with its socket
-		s.hangUp()
+	if s.child == nil {
+		s.killEmbedded()
 		return
 	}
 	s.child.Signal(syscall.SIGKILL)

@@ -112,3 +112,22 @@ func TestAFailureIsReportedIfTheServerExitsWithAnUnreadRequest(t *testing.T) {
 		t.Errorf("the daemon received the failure %q", reported)
 	}
 }
+
+// The server in this test never notices that its control socket is closed.
+func TestAKilledEmbeddedServerReceivesNothingMore(t *testing.T) {
+	ours, theirs, err := pair()
+	noErr(t, err)
+	defer theirs.Close()
+	s := attach(Config{}, ours)
+	s.embedded = &host{ctx: t.Context()}
+	given, peer := memPipe()
+	defer peer.Close()
+	noErr(t, s.Give(Conn{Incoming: true}, given))
+
+	s.Kill()
+	s.wg.Wait()
+	_, _ = peer.Write([]byte("x")) // it may notice the close
+	if n, _ := given.Read(make([]byte, 1)); n != 0 {
+		t.Error("the server received data that was sent after the kill")
+	}
+}
