@@ -23,6 +23,9 @@ all of them, and then the target is promoted. If the target is out of sync, unre
 unhealthy, the command is refused (exit status 3) and prints a remedy. An error before the new epoch
 is granted rolls the switchover back.
 
+A service with data cannot fail over until a standby is in sync with the target. To wait for that,
+run hanode wait SERVICE --for protected.
+
 With --at, the cluster schedules the switchover and shows it in the status. It takes place even if
 this shell or daemon has exited by then. If the target cannot take over within two minutes of that
 time, the service stays where it is, and the cluster logs an event and raises an alarm.`,
