@@ -57,7 +57,7 @@ type SourceOptions struct {
 	Volume   uint8
 	Position func() uint64         // the last sequence submitted; Verify needs it
 	Carried  func(context.Context) // returns when all that was submitted before is in the tree, as a standby may be ahead of it; Verify needs it
-	Rate     int64                 // bytes of content read per second; 0: as fast as Busy allows
+	Rate     func() int64          // the current limit in bytes of content read per second; nil or 0: as fast as Busy allows
 	Busy     func() bool           // applications wait: the source makes way for them; nil: never
 	Workers  int                   // 0: 2
 
@@ -139,54 +139,6 @@ func (s *idSet) drop(id FileID) {
 	if s.has(id) {
 		s.m[uint64(id)>>6] &^= 1 << (uint64(id) & 63)
 		s.n--
-	}
-}
-
-// pace holds the source back.
-type pace struct {
-	rate int64
-	busy func() bool
-	mu   sync.Mutex
-	next time.Time
-}
-
-// busyMost bounds how long content of a MiB makes way for applications, so that a resync ends under any load.
-const busyMost = 20 * time.Millisecond
-
-func (p *pace) wait(ctx context.Context, bytes int) error {
-	if p.rate > 0 {
-		p.mu.Lock()
-		now := time.Now()
-		if p.next.Before(now) {
-			p.next = now
-		}
-		at := p.next
-		p.next = at.Add(time.Duration(float64(bytes) / float64(p.rate) * float64(time.Second)))
-		p.mu.Unlock()
-		return sleep(ctx, at.Sub(now))
-	}
-	if p.busy == nil {
-		return nil
-	}
-	for most := busyMost * time.Duration(bytes) >> 20; most > 0 && p.busy(); most -= 2 * time.Millisecond {
-		if err := sleep(ctx, min(most, 2*time.Millisecond)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
-		return ctx.Err()
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-t.C:
-		return nil
 	}
 }
 

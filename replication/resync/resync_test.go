@@ -188,7 +188,7 @@ func TestACopyOfAnotherHistoryIsReplaced(t *testing.T) {
 func TestTheRateIsKept(t *testing.T) {
 	from, to := both(t)
 	start := time.Now()
-	_, err := resync(t, from, to, SourceOptions{Rate: 8 << 20, Workers: 1}, TargetOptions{Full: true})
+	_, err := resync(t, from, to, SourceOptions{Rate: func() int64 { return 8 << 20 }, Workers: 1}, TargetOptions{Full: true})
 	must(t, err)
 	if took := time.Since(start); took < 150*time.Millisecond { // 1.7 MiB in one file, and listings
 		t.Errorf("1.7 MiB at 8 MiB/s took %v", took)
@@ -243,7 +243,7 @@ func TestWhateverCutsTheChannelBothSidesEnd(t *testing.T) {
 	a, b := pipe()
 	go cancel()
 	done := make(chan error, 1)
-	go func() { done <- Source(ctx, a, from, SourceOptions{Volume: 1, Rate: 1 << 20}) }()
+	go func() { done <- Source(ctx, a, from, SourceOptions{Volume: 1, Rate: func() int64 { return 1 << 20 }}) }()
 	if _, err := Run(context.Background(), b, newTree(t, disk+"/c"), TargetOptions{Volume: 1, Full: true}); err == nil {
 		t.Error("the source was cancelled, and the follower is content")
 	}

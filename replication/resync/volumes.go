@@ -13,7 +13,7 @@ type Volumes struct {
 	Trees    []*Tree         // in the order of their numbers, from 1
 	Tails    []Tail          // of each tree, for a Fetch that undoes them; nil: it walks
 	Only     *intent.Changes // as in TargetOptions
-	Rate     int64           // resync_rate; 0: as fast as Busy allows
+	Rate     func() int64    // resync_rate, as in SourceOptions
 	Busy     func() bool
 	Position func() uint64
 	Carried  func(context.Context)        // as in SourceOptions; only Compare needs it
@@ -56,10 +56,11 @@ func (v *Volumes) Fetch(ctx context.Context, _ cluster.MemberNo, rw io.ReadWrite
 
 // Compare is the source's side of a verification of one volume, which reads at most rate bytes of content per second; 0: resync_rate (stream.Comparer).
 func (v *Volumes) Compare(ctx context.Context, rw io.ReadWriter, volume uint8, rate int64) error {
-	if rate == 0 {
-		rate = v.Rate
+	limit := v.Rate
+	if rate != 0 {
+		limit = func() int64 { return rate }
 	}
-	return Source(ctx, Conn(rw), v.Trees[volume-1], SourceOptions{Volume: volume, Rate: rate, Busy: v.Busy, Position: v.Position, Carried: v.Carried})
+	return Source(ctx, Conn(rw), v.Trees[volume-1], SourceOptions{Volume: volume, Rate: limit, Busy: v.Busy, Position: v.Position, Carried: v.Carried})
 }
 
 // Verify compares one volume with the source's and changes nothing. applied returns when the operations up to a position are in the tree.

@@ -23,7 +23,8 @@ type copying struct {
 
 func (c *copying) volumes() *resync.Volumes {
 	log := c.w.h.log
-	return &resync.Volumes{Trees: c.w.trees, Rate: c.w.h.Facts().ResyncRate,
+	return &resync.Volumes{Trees: c.w.trees,
+		Rate:     func() int64 { return c.w.h.Facts().ResyncRate },
 		Busy:     func() bool { return c.w.stream.Status().Waiting > 0 }, // applications go first
 		Position: func() uint64 { return c.w.stream.Status().Position.Seq },
 		Carried:  c.w.stream.Carried,

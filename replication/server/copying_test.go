@@ -143,6 +143,40 @@ func TestAnInterruptedVerificationIsAnError(t *testing.T) {
 	})
 }
 
+func TestANewRateAppliesToARunningTransfer(t *testing.T) {
+	transfers := map[string]func(b *testbed, a, standby *testNode) <-chan error{
+		"verification": func(_ *testbed, _, standby *testNode) <-chan error { return standby.startOrder(OrderVerify, nil, nil) },
+		"resync": func(b *testbed, a, standby *testNode) <-chan error {
+			source, target := memPipe()
+			go func() { defer source.Close(); _ = a.copying.Serve(b.Context(), 2, source) }() // Fetch reports a failure
+			return inBackground(func() error { defer target.Close(); return standby.copying.Fetch(b.Context(), 1, target, true) })
+		},
+	}
+	for name, transfer := range transfers {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(b *testbed) {
+				a, standby := b.pair()
+				a.write("f", strings.Repeat("x", 1<<17))
+				b.facts.ResyncRate = 1
+				b.publish()
+				b.settle()
+				done := transfer(b, a, standby)
+				pass(5 * time.Second)
+				b.wantBlocked(done)
+				b.facts.ResyncRate = 1 << 30
+				b.publish()
+				pass(2 * time.Second)
+				select {
+				case err := <-done:
+					b.must(err)
+				default:
+					b.Error("the transfer still uses the old rate")
+				}
+			})
+		})
+	}
+}
+
 func TestAScrubGivesWayOnlyToAnOperator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var c checking
