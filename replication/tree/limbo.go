@@ -98,6 +98,18 @@ func (t *Tree) toLimbo(pfd int, name string, id FileID, why byte) error {
 	return nil
 }
 
+// linkToLimbo gives the entry (pfd, name), which is id, an additional name in limbo. It holds the lock during the
+// system call, so that a Stat that has counted the new link also subtracts it.
+func (t *Tree) linkToLimbo(pfd int, name string, id FileID, why byte) error {
+	t.limbo.mu.Lock()
+	defer t.limbo.mu.Unlock()
+	if err := unix.Linkat(pfd, name, t.limbofd, limboEntry(why, id), 0); err != nil {
+		return err
+	}
+	t.limbo.why[id] = why
+	return nil
+}
+
 func (t *Tree) relabel(id FileID, from, to byte) error {
 	if from == to {
 		return nil

@@ -302,8 +302,7 @@ func (t *Tree) renameExact(op *replication.Op, from, to *at) error {
 		if open {
 			why = isOpen
 		}
-		if err = unix.Linkat(to.fd, to.name, t.limbofd, limboEntry(why, op.Before), 0); err == nil {
-			t.limbo.set(op.Before, why)
+		if err = t.linkToLimbo(to.fd, to.name, op.Before, why); err == nil {
 			err = unix.Renameat2(from.fd, from.name, to.fd, to.name, 0)
 		}
 	default:

@@ -46,3 +46,30 @@ func TestLinkCountsWhileAnOpenFileIsDeleted(t *testing.T) {
 		apply(t, tr, replication.Op{Kind: replication.Forget, ID: id})
 	}
 }
+
+func TestLinkCountWhileAnOpenFileIsReplaced(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(8)) // so that the kernel interrupts the writer
+	tr := newTree(t, t.TempDir()+"/volume")
+	must(t, tr.Settle())
+	apply(t, tr, newFile(2, rootID, "file"))
+	var replaced atomic.Uint64
+	var done atomic.Bool
+	var reader sync.WaitGroup
+	defer reader.Wait()
+	defer done.Store(true)
+	reader.Go(func() {
+		for !done.Load() {
+			if st, err := tr.Stat(FileID(replaced.Load())); err == nil && st.Nlink > 1 {
+				t.Errorf("Stat found a file with %d links", st.Nlink)
+				return
+			}
+		}
+	})
+	for id := FileID(3); id < 2000 && !t.Failed(); id++ {
+		replaced.Store(uint64(id - 1))
+		apply(t, tr, newFile(id, rootID, "new"))
+		rename := renameOp(id, rootID, "new", rootID, "file", id-1)
+		rename.Flags = replication.FlagOpen
+		apply(t, tr, rename)
+	}
+}
