@@ -59,8 +59,11 @@ func Of(s *api.Status, v *api.Service) Row {
 		r.Summary, r.Protection, r.Rank = r.State, unknown, Of(&then, v).Rank
 		return r
 	}
-	if v.State == api.StateAway {
+	switch {
+	case v.State == api.StateAway:
 		r.State = "away (" + v.Site + ")"
+	case v.State == api.StateStarting && r.unconfirmed(): // the daemon reports this state until it learns that the service is ready
+		r.State = unknown
 	}
 	r.Rank, r.Tone = r.severity()
 	r.Protection, r.Summary = r.protection(), r.summary()

@@ -152,6 +152,7 @@ func TestAllFrontEndsAgreeAboutAService(t *testing.T) {
 		{"active", "degraded", "partition", "active", "unknown", "unknown", warn, 1},
 		{"active", "down", "", "active", "none", "down", bad, 2},
 		{"starting", "degraded", "", "starting", "degraded", "starting", warn, 1},
+		{"starting", "degraded", "partition", "unknown", "unknown", "unknown", warn, 1},
 		{"starting", "down", "no node", "starting", "none", "starting", bad, 2},
 		{"moving", "degraded", "", "moving", "degraded", "moving", warn, 1},
 		{"moving", "down", "no node", "moving", "none", "moving", bad, 2},

@@ -33,7 +33,7 @@ func serviceEverywhere(c *snapshot.Detail, view *plan.View, s *state.Service, f 
 		case f.Reports[m.No].Ready && !f.Reports[m.No].Unhealthy:
 			well = append(well, name)
 		case m.No != c.Self() && !c.Alive(m.No):
-			ill, unknown = append(ill, "this node cannot reach "+name+", so its state is unknown here (run hanode status on "+name+")"), true
+			ill, unknown = append(ill, unknownOn(name)), true
 		case isStarting(f, m.No):
 			ill, reachable, starting = append(ill, name+" is starting"), true, true
 		default:

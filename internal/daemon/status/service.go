@@ -121,6 +121,8 @@ func ServiceStatus(c *snapshot.Detail, view *plan.View, s *state.Service) api.Se
 	case out.State == api.StateFailed && alive: // its node knows why
 	case isolated:
 		out.Note = withoutQuorumText(view, f)
+	case out.State == api.StateStarting && alive && h.Node != c.Self() && !c.Alive(h.Node):
+		out.Note = unknownOn(out.Active)
 	case out.State == api.StateStarting && alive:
 		out.Note = "the service is not ready on " + out.Active + " yet"
 	case (out.State == api.StateMoving || out.State == api.StateStopping) && alive:
@@ -146,6 +148,11 @@ func ServiceStatus(c *snapshot.Detail, view *plan.View, s *state.Service) api.Se
 		}
 	}
 	return out
+}
+
+// unknownOn describes a service on a node that only other members can reach.
+func unknownOn(node string) string {
+	return fmt.Sprintf("this node cannot reach %[1]s, so its state is unknown here (run hanode status on %[1]s)", node)
 }
 
 // withoutQuorumText says what a node without a quorum knows of a service that no reachable node is running.

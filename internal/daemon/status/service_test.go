@@ -27,6 +27,8 @@ func TestStateAndProtectionOfAService(t *testing.T) {
 	when("no data", func(r *rig) { r.spec() }, "Protection:protected", "StandbyState:ready", "!InSync:")
 	when("never started", (*rig).neverStarted, "State:starting", "Protection:down", "IfActiveFails:-", "!Active:")
 	when("starting", func(r *rig) { r.unready("a") }, "State:starting", "Protection:degraded IfActiveFails", "not ready on a yet")
+	when("partitioned from the active node", func(r *rig) { r.Grant("db", "b"); r.partition() },
+		"Active:b", "this node cannot reach b", "!not ready on b")
 	when("failed", func(r *rig) { r.unhealthy("a") }, "State:failed", "Protection:down", "DOWN: failed on a", "!Note:")
 	when("stopped", func(r *rig) { r.desire("stop") }, "State:stopped", "Protection:protected IfActiveFails:-",
 		"Operator:{State:stopped By:alice}", "stopped on request")
