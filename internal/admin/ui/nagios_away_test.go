@@ -29,3 +29,13 @@ func TestNagiosDistinguishesAForecastFromAnOutage(t *testing.T) {
 		}
 	}
 }
+
+func TestNagiosNamesAnAlarmOfSeveralNodesOnce(t *testing.T) {
+	s := &api.Status{Source: api.SourceLive, Cluster: api.Cluster{Quorum: true}, Alarms: []api.Alarm{
+		{Code: "disk-failed", Object: "db", Severity: "warn", Member: "a"},
+		{Code: "disk-failed", Object: "web", Severity: "warn", Member: "a"},
+		{Code: "disk-failed", Object: "db", Severity: "crit", Member: "b"}}}
+	if line, code := Nagios(s); code != 2 || !strings.Contains(line, ": disk-failed db; disk-failed web |") || !strings.HasSuffix(line, "alarms=3") {
+		t.Errorf("exit status %d: %s", code, line)
+	}
+}

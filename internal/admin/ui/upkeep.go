@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/hanode/hanode/internal/admin/health"
@@ -106,12 +107,16 @@ func Nagios(s *api.Status) (string, int) {
 			continue
 		}
 		open++
-		if a.Severity == "crit" {
+		switch a.Severity {
+		case "crit":
 			worse("CRITICAL", 2)
-			said = append(said, clean(a.Code)+" "+clean(a.Object))
-		} else if a.Severity == "warn" {
+		case "warn":
 			worse("WARNING", 1)
-			said = append(said, clean(a.Code)+" "+clean(a.Object))
+		default:
+			continue
+		}
+		if name := clean(a.Code) + " " + clean(a.Object); !slices.Contains(said, name) { // several nodes can report it
+			said = append(said, name)
 		}
 	}
 	switch {

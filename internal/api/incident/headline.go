@@ -323,8 +323,12 @@ func (r *reading) alarmOf(severity, level string) *api.Headline {
 		return nil
 	}
 	a := &r.Alarms[i]
+	subject := cmp.Or(a.Object, a.Member, r.Node)
+	if a.Member != "" && a.Member != subject {
+		subject += " (reported by " + a.Member + ")"
+	}
 	return &api.Headline{Level: level, Cause: api.CauseAlarm, Object: a.Object, Incident: a.Incident,
-		Title: "The alarm " + a.Code + " is active for " + cmp.Or(a.Object, a.Member, r.Node) + ".", Detail: period(clip(a.Text)), Action: instruction(a.Remedy)}
+		Title: "The alarm " + a.Code + " is active for " + subject + ".", Detail: period(clip(a.Text)), Action: instruction(a.Remedy)}
 }
 
 // news is the latest of the recent planned moves and the harmless incidents.

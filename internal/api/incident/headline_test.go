@@ -41,6 +41,9 @@ func TestTheHeadlineNamesTheCauseAndSaysWhetherClientsAreServed(t *testing.T) {
 			v.Protection, v.ProtectionReasons = api.Degraded, []string{api.ReasonStandbyBehind}
 		}), "warn", api.ClientsServed, "A replica of s1 is not in sync. s1 is serving clients."},
 		{1, func(w *world) { w.move(&w.status.Services[0], ServiceFailed, "b", time.Second) }, "warn", api.ClientsServed, "s1 failed on a. s1 is serving clients."},
+		{1, func(w *world) {
+			w.status.Alarms = []api.Alarm{{Code: "volume", Severity: "crit", Object: "s1", Member: "b"}}
+		}, "crit", api.ClientsServed, "The alarm volume is active for s1 (reported by b). s1 is serving clients."},
 		{1, away(api.StateActive), "ok", api.ClientsServed, "All members are up. s1 is serving clients."},
 		{1, away(""), "unknown", api.ClientsUnknown, "All members are up. It is unknown whether s1 is serving clients."},
 		{1, func(w *world) {
