@@ -98,6 +98,14 @@ func (p Progress) Left() time.Duration {
 	return time.Duration(float64(p.Took) * float64(all-done) / float64(done))
 }
 
+// Since returns the progress as if the resync had begun at an earlier report.
+func (p Progress) Since(earlier Progress) Progress {
+	p.Inodes, p.InodesAll = p.Inodes-earlier.Inodes, max(p.InodesAll-earlier.Inodes, 0)
+	p.Bytes, p.BytesAll = p.Bytes-earlier.Bytes, p.BytesAll-earlier.Bytes
+	p.Received, p.Written, p.Took = p.Received-earlier.Received, p.Written-earlier.Written, p.Took-earlier.Took
+	return p
+}
+
 // Result is what a resync did.
 type Result struct {
 	Progress

@@ -18,7 +18,11 @@ type copying struct {
 
 	mu   sync.Mutex
 	done []resync.Progress // of each volume, in this node's own copying; nil: there is none
-	from time.Time
+
+	// The speed is measured from the start, or from the last change of resync_rate.
+	from  time.Time
+	base  []resync.Progress // done at that time
+	limit int64             // resync_rate since then
 }
 
 func (c *copying) volumes() *resync.Volumes {
@@ -33,6 +37,9 @@ func (c *copying) volumes() *resync.Volumes {
 			defer c.mu.Unlock()
 			if volume >= 1 && volume <= len(c.done) {
 				c.done[volume-1] = p
+			}
+			if c.w.h.Facts().ResyncRate != c.limit {
+				c.measureFromNowLocked()
 			}
 		},
 		Ended: func(volume int, r resync.Result) {
@@ -77,15 +84,24 @@ func (c *copying) undo(from, to uint64) (fetch func(context.Context, io.ReadWrit
 }
 
 func (c *copying) fetch(ctx context.Context, v *resync.Volumes, ch io.ReadWriter, full bool) error {
-	c.mu.Lock()
-	c.done, c.from = make([]resync.Progress, len(c.w.trees)), time.Now()
-	c.mu.Unlock()
+	c.begin()
 	defer func() {
 		c.mu.Lock()
 		c.done = nil
 		c.mu.Unlock()
 	}()
 	return v.Fetch(ctx, 0, ch, full)
+}
+
+func (c *copying) begin() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.done = make([]resync.Progress, len(c.w.trees))
+	c.measureFromNowLocked()
+}
+
+func (c *copying) measureFromNowLocked() {
+	c.from, c.base, c.limit = time.Now(), slices.Clone(c.done), c.w.h.Facts().ResyncRate
 }
 
 // progress is how far this node's copying has come; nil: there is none.
@@ -95,7 +111,13 @@ func (c *copying) progress() *cluster.Resync {
 	if c.done == nil {
 		return nil
 	}
-	return shown(c.from, c.done...)
+	recent := make([]resync.Progress, len(c.done))
+	for i, p := range c.done {
+		recent[i] = p.Since(c.base[i])
+	}
+	out, speed := shown(c.from, c.done...), shown(c.from, recent...)
+	out.Rate, out.Left = speed.Rate, speed.Left
+	return out
 }
 
 func shown(from time.Time, volumes ...resync.Progress) *cluster.Resync {

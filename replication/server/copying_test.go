@@ -99,6 +99,24 @@ func TestAResyncShowsItsProgress(t *testing.T) {
 	})
 }
 
+func TestTheEstimateOfAResyncStartsAgainAtANewRate(t *testing.T) {
+	simulate(t, func(b *testbed) {
+		a := b.a.open()
+		a.copying.begin()
+		began := time.Now()
+		afterOneSecond := func(bytes int64) cluster.Resync {
+			pass(time.Second)
+			a.copying.volumes().Progress(1, resync.Progress{Bytes: bytes, BytesAll: 3000, Took: time.Since(began)})
+			return *a.copying.progress()
+		}
+		wantEqual(b, "before", afterOneSecond(1000), cluster.Resync{DoneBytes: 1000, TotalBytes: 3000, Rate: 1000, Left: 2 * time.Second})
+		b.facts.ResyncRate = 10
+		b.publish()
+		wantEqual(b, "at the change", afterOneSecond(2000), cluster.Resync{DoneBytes: 2000, TotalBytes: 3000})
+		wantEqual(b, "after", afterOneSecond(2010), cluster.Resync{DoneBytes: 2010, TotalBytes: 3000, Rate: 10, Left: 99 * time.Second})
+	})
+}
+
 func TestVerifyFindsDamageAndAFullComparisonRepairsIt(t *testing.T) {
 	simulate(t, func(b *testbed) {
 		a, standby := b.pair()
