@@ -8,6 +8,7 @@ import "strings"
 const (
 	LevelSites    = 4 // second sites and DNS names
 	LevelMachines = 5 // accounts for hooks and checks, explicit MAC addresses, addresses behind NAT
+	LevelEvidence = 6 // decisions from what the replicas have recorded
 )
 
 // IsEmailUser reports whether a user name is an email address. Such a user logs in with single sign-on, and needs no account on the nodes.

@@ -20,7 +20,7 @@ import (
 // FeatureLevel is the newest level of commands that this version can apply. From countsFiles on Service.Files counts: what an older version has not kept, a member
 // that begins with its snapshot cannot know, and one that has applied the whole log would.
 const (
-	FeatureLevel  = 5
+	FeatureLevel  = cluster.LevelEvidence
 	countsFiles   = 3
 	KnowsGuests   = cluster.LevelSites    // guests of other sites
 	KnowsMachines = cluster.LevelMachines // see cluster.LevelMachines
