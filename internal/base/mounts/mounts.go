@@ -16,6 +16,9 @@ type Mount struct {
 	Point  string // where it is mounted
 	Type   string // fuse.hanode
 	Source string
+
+	// Protects marks the write protection of a backing directory: a bind mount within one file system, with distinctive options.
+	Protects bool
 }
 
 // List returns the mounts of this process, one that lies over another after it.
@@ -31,6 +34,7 @@ var plain = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`,
 
 // Parse reads the text of mountinfo. It leaves out what it does not understand.
 func Parse(text string) (out []Mount) {
+	devices, parents := map[string]string{}, map[int]string{}
 	for line := range strings.Lines(text) {
 		before, after, ok := strings.Cut(line, " - ")
 		f, kind := strings.Fields(before), strings.Fields(after)
@@ -45,7 +49,13 @@ func Parse(text string) (out []Mount) {
 		if len(kind) > 1 {
 			m.Source = plain.Replace(kind[1])
 		}
+		if devices[f[0]] = m.Dev; len(f) > 5 && strings.HasPrefix(f[5], "ro,nosuid,nodev,noatime,nodiratime") {
+			parents[len(out)] = f[1]
+		}
 		out = append(out, m)
+	}
+	for i, parent := range parents {
+		out[i].Protects = devices[parent] == out[i].Dev
 	}
 	return out
 }

@@ -10,7 +10,7 @@ func TestAMountIsReadWhateverItsNameAndItsOptions(t *testing.T) {
 nonsense
 40 35 0:51 / /srv/db rw - fuse.hanode hanode:db rw,user_id=0
 `)
-	want := []Mount{{36, "98:0", "/mnt1", `/srv/my data\040`, "ext4", "/dev/root"}, {40, "0:51", "/", "/srv/db", "fuse.hanode", "hanode:db"}}
+	want := []Mount{{36, "98:0", "/mnt1", `/srv/my data\040`, "ext4", "/dev/root", false}, {40, "0:51", "/", "/srv/db", "fuse.hanode", "hanode:db", false}}
 	if !slices.Equal(got, want) {
 		t.Errorf("%+v, want %+v", got, want)
 	}
