@@ -184,7 +184,8 @@ func runVolume(ctx context.Context, e *env, action, name string, o volumeOptions
 	}
 	for _, c := range a.Verified {
 		if len(c.Differences) > 0 {
-			return api.Errorf(api.CodeFailed, "the replica of %s/%s on %s differs from the active node", service, c.Volume, c.Member)
+			return api.Errorf(api.CodeFailed, "the replicas of %s/%s on %s and on the active node differ. The comparison does not show which one is correct, "+
+				"so inspect the listed files on both nodes before you overwrite either with hanode volume resync", service, c.Volume, c.Member)
 		}
 	}
 	for _, c := range a.Verified {

@@ -19,7 +19,7 @@ func TestAnAlarmSaysWhatHappenedToWhatAndWhatToDo(t *testing.T) {
 			"check the cable, switch and firewall (TCP and UDP port 7400) of that network"},
 		{FailedOver.Of("db", "a", "b", "a is silent", "D-7"), "failed-over", "db", "warn", "db failed over automatically from a to b: a is silent", "review hanode explain D-7, then run hanode alarm ack failed-over"},
 		{CopiesDiffer.Of("db/data", 3, "b", "x/y", "other bytes"), "copies-differ", "db/data", "crit", "db/data has files that differ from the active node (3 on b). The first is x/y: other bytes",
-			"list the differences with hanode volume verify db/data --node b; check the disks of both nodes, then run hanode volume resync db/data --node b"},
+			"list the differences with hanode volume verify db/data --node b; either replica may be the damaged one, so inspect the files and disks of both nodes before you overwrite one with hanode volume resync"},
 		{LastCopy.Of("db", "a", time.Minute, "b: 3 KiB behind"), "last-copy", "db", "crit", "a is shutting down but has the only complete replica of db. It keeps running for up to 1m0s while another replica catches up (b: 3 KiB behind)",
 			"if the daemon exits before then, start hanode on a again, because no other node can run db"},
 		{DiskSpace.At(Crit).Of("b", 100, 1), "disk-space", "b", "crit", "the state directory of b has only 100 MiB (1 %) of disk space left", "free up disk space on b"},

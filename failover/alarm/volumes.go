@@ -122,8 +122,8 @@ var (
 
 	CopiesDiffer = declare(Kind{Code: "copies-differ", Severity: Crit, Ends: WithCopy,
 		Text: "{object} has files that differ from the active node ({count} on {node}). The first is {path}: {what}",
-		Remedy: "list the differences with hanode volume verify {object} --node {node}; check the disks of both " +
-			"nodes, then run hanode volume resync {object} --node {node}",
+		Remedy: "list the differences with hanode volume verify {object} --node {node}; either replica may be the " +
+			"damaged one, so inspect the files and disks of both nodes before you overwrite one with hanode volume resync",
 		Section: VolumeSection,
 		Meaning: "A scrub found files that differ from those on the active node. No data was changed.",
 		Action: "List them with `hanode volume verify SERVICE/VOLUME`. Check the disks and memory of both nodes to " +

@@ -134,13 +134,16 @@ func (t *target) visit(i, here *tree.Item, created bool) error {
 	return t.change(i.ID, i.Stat.Ctime)
 }
 
-func looksEqual(i, here *tree.Item) bool {
-	return here.Stat.Mtime == i.Stat.Mtime && here.Stat.Size == i.Stat.Size
+// sameVersion reports whether two replicas of a file were last changed by the same operation (D25). The proof is the ctime, which
+// applications cannot set. An older source does not send it, so the content is compared instead.
+func sameVersion(i, here *tree.Item) bool {
+	a, b := &i.Stat, &here.Stat
+	return a.Ctime != replication.NoTime && a.Ctime == b.Ctime && a.Mtime == b.Mtime && a.Size == b.Size
 }
 
 // partly reports whether an existing file can differ only in the ranges of TargetOptions.Only.
 func (t *target) partly(i, here *tree.Item) bool {
-	return t.opt.Only != nil && (!t.opt.Only.Incomplete || looksEqual(i, here) && here.Stat.Ctime == i.Stat.Ctime)
+	return t.opt.Only != nil && (!t.opt.Only.Incomplete || sameVersion(i, here))
 }
 
 // mayDiffer reports whether the size or the content of an existing file needs attention.
@@ -148,7 +151,7 @@ func (t *target) mayDiffer(i, here *tree.Item) bool {
 	if t.partly(i, here) {
 		return here.Stat.Size != i.Stat.Size || len(t.opt.Only.In(t.opt.Volume, i.ID)) > 0
 	}
-	return t.opt.Full || t.opt.Only != nil || !looksEqual(i, here)
+	return t.opt.Full || t.opt.Only != nil || !sameVersion(i, here)
 }
 
 // compareLater queues an existing file. If it will shrink, a snapshot saves its end now, so that

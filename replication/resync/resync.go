@@ -67,7 +67,7 @@ type SourceOptions struct {
 // TargetOptions are of the side that is changed.
 type TargetOptions struct {
 	Volume   uint8
-	Full     bool            // compare all content; else files of equal id, size and mtime are taken for equal, which only a consistent copy allows
+	Full     bool            // compare all content; else files with the same ID and version are skipped, which requires a consistent replica
 	Tail     *Tail           // not nil: the tree is that of S0 with this applied, and nothing else is compared (undo.go)
 	Only     *intent.Changes // not nil: all other content of the files that exist here is known to be that of S0
 	Workers  int             // 0: 2

@@ -427,7 +427,7 @@ func (v *verifier) compareContents(ids []FileID) (changing []FileID, err error) 
 		return nil, err
 	}
 	for _, id := range ids {
-		if after[id] == nil || inodesDiffer(before[id], after[id]) != "" {
+		if after[id] == nil || before[id].Stat.Ctime != after[id].Stat.Ctime || inodesDiffer(before[id], after[id]) != "" {
 			changing = append(changing, id)
 			continue
 		}

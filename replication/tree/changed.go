@@ -32,7 +32,8 @@ func changeTime(st *unix.Stat_t, kept int64) int64 {
 	if kept != omit && (!replication.TimeBefore(kept, m) || replication.TimeBefore(c, m)) {
 		return kept
 	}
-	if late := c - m; late > -coarse && late < followsWithin {
+	// If there is an attribute, an application may have chosen the mtime, which then must not serve as the version (D25).
+	if late := c - m; kept == omit && late > -coarse && late < followsWithin {
 		return m
 	}
 	return c

@@ -76,7 +76,7 @@ func (v *FS) commitInTurn(n *node, op *replication.Op) (tree.Applied, error) {
 	if st := v.mayChange(); st != fuse.OK {
 		return tree.Applied{}, syscall.Errno(st)
 	}
-	op.Volume, op.Time = v.cfg.Index, now()
+	op.Volume, op.Time = v.cfg.Index, v.clock.Now()
 	if err := v.tree.Reserve(op); err != nil {
 		return tree.Applied{}, err
 	}
@@ -186,7 +186,7 @@ func (v *FS) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) f
 	}
 	op := ops.Get().(*replication.Op)
 	defer ops.Put(op)
-	*op = replication.Op{Kind: replication.SetAttr, ID: id, Time: now()}
+	*op = replication.Op{Kind: replication.SetAttr, ID: id, Time: v.clock.Now()}
 	if code := attrOp(in, &st, op); code != fuse.OK {
 		return code
 	}

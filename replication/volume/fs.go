@@ -101,6 +101,7 @@ type FS struct {
 	tree               Tree
 	log                Log
 	logger             *slog.Logger
+	clock              opClock
 	role               atomic.Pointer[role]
 	roleMu             sync.Mutex
 	nodes              nodes
@@ -352,7 +353,7 @@ func (v *FS) commitFreeing(op *replication.Op, freed int64) (a tree.Applied, err
 	}
 	op.Volume = v.cfg.Index
 	if op.Time == 0 {
-		op.Time = now()
+		op.Time = v.clock.Now()
 	}
 	if err := v.tree.Reserve(op); err != nil {
 		return a, err
@@ -392,8 +393,6 @@ func (v *FS) apply(op *replication.Op, t Ticket, bulk int64) (a tree.Applied, er
 	}
 	return a, nil
 }
-
-func now() int64 { return time.Now().UnixNano() }
 
 // Init is called by the library when the kernel has said what it can do.
 func (v *FS) Init(*fuse.Server) {}

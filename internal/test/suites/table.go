@@ -239,6 +239,8 @@ var table = []entry{
 		{env: "HANODE_COMPRESS=${DIRS:-/usr/bin}", packages: stream, run: "TestWhatCompressionSaves"}}},
 	{bench, "files", "30 min", "A volume with many files", "", []step{
 		{env: "HANODE_FILES=${FILES:-1000000}", packages: server, run: "^TestManyFiles$", timeout: "3h"}}},
+	{bench, "unchanged", "5 min", "A resync of many unchanged files reads none of them", "4 GiB of memory", []step{
+		{packages: "./replication/resync", run: "^TestUnchangedFilesAreNotRead$", timeout: "1h", flags: `-unchanged-files="${FILES:-1000000}"`}}},
 	{bench, "recovery", "20 min", "The bytes that a resync reads after a power cut", ext4 + ", 8 GiB of memory", []step{
 		{packages: server, run: "RecoveryOfALargeVolume", timeout: "3h", flags: `-recovery-gib="${GIB:-10 20}"`}}},
 	{bench, "memory", "1 min", "Checkpoints of replicated memory, compared with plain TCP", "", []step{
