@@ -55,3 +55,9 @@ func (s *State) NeverServed(v *Service) bool {
 	}
 	return false
 }
+
+// MayHaveLostWrites reports whether a move between sites has stated a potential loss on volumes.
+func (d *Decision) MayHaveLostWrites() bool {
+	span := d.Values["possible_loss_ms"]
+	return span != "" && span != "0"
+}

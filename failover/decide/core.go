@@ -66,7 +66,7 @@ type Core struct {
 
 	lastApplied uint64 // index of the last command
 
-	shuttingDown bool // the daemon is handing its services over before it exits
+	shutdown shutdown
 
 	proposals map[uint64]func(*Core, state.Outcome, error)
 	lastProp  uint64

@@ -27,7 +27,7 @@ func (c *Core) view() *plan.View {
 			continue
 		}
 		v.Members = append(v.Members, plan.Member{No: m.No, Name: m.Name, Role: m.Role, Inc: c.st.Group.Admission(m.No).Inc,
-			Age: c.age(m.No), Own: c.own(m.No), Drained: m.Drained, Deaf: c.deaf(m.No), Fresh: c.fresh(m.No)})
+			Age: c.age(m.No), Own: c.own(m.No), Drained: m.Drained, Deaf: c.deaf(m.No), Fresh: c.fresh(m.No), Leaving: c.leaving(m.No)})
 	}
 	return v
 }
@@ -293,21 +293,15 @@ func (c *Core) grant(v *service, m *move) {
 		m.coord.Proposed = false
 		return
 	}
-	from, lost := c.failedHolder(v), "no acknowledged writes"
-	if writes := c.facts(v).Unreplicated(); writes != "" && m.verdict.Kind == "failover" {
-		lost = "possibly " + writes
-	} else if spec := c.facts(v).Spec; spec != nil && len(spec.Disks) > 0 && m.verdict.Kind == "failover" {
-		lost = "possibly writes that were not fsynced"
-	}
+	from := c.failedHolder(v)
 	if reports, all := c.afterPowerLoss(v); all && s.Lock.Data {
 		g.Reports = reports
-		lost = "possibly writes that were not fsynced, because " + plan.WhyAllLostWrites(&s.Lock)
 	}
 	m.prop = true
 	d := m.verdict
 	m.step(c.now, state.StepQuorum, "safe to grant the next epoch", c.st.MemberName(c.self))
 	dec := &state.Decision{Kind: d.Kind, Service: s.Name, From: c.st.MemberName(s.Lock.Holder.Node), To: c.st.MemberName(d.To.Node), EpochFrom: s.Lock.Epoch,
-		OrderedBy: d.By, Sentence: d.Sentence, WhyNot: d.WhyNot, Seen: c.seen(v), Steps: m.steps, Policy: c.policy(), Lost: lost}
+		OrderedBy: d.By, Sentence: d.Sentence, WhyNot: d.WhyNot, Seen: c.seen(v), Steps: m.steps, Policy: c.policy(), Lost: c.lostBy(v, g)}
 	cause := state.CauseOther
 	if d.GaveUp {
 		cause = state.CauseGaveUp

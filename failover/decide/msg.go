@@ -41,6 +41,9 @@ type Beat struct {
 	// A member that carries more services than one frame has room for reports in parts, to those that join them. To others it says what fits.
 	Joins bool `pb:"5"` // the sender joins the parts of others
 	Part  bool `pb:"6"` // of the services that are not named here, what was said before goes on
+
+	Leaving  bool `pb:"10"` // the sender is shutting down (S1)
+	Stopping bool `pb:"11"` // it needs the members that are shutting down until it has stopped its services (S2)
 }
 
 // Heard is how long ago the sender heard a member.
@@ -120,8 +123,9 @@ type Release struct {
 	Why     string              `pb:"5"`
 	What    string              `pb:"6"` // switchover, failover, failback, drain, restart (To is the sender), stop; empty: fenced
 	By      string              `pb:"7"`
-	Reason  string              `pb:"8"` // the operator's
-	Since   time.Duration       `pb:"9"` // since the order, or since the last sign of life: the zero of the time line
+	Reason  string              `pb:"8"`  // the operator's
+	Since   time.Duration       `pb:"9"`  // since the order, or since the last sign of life: the zero of the time line
+	Flushed bool                `pb:"10"` // the volumes were drained before the tenure ended
 }
 
 // Granted tells at once what the log will tell a little later.
@@ -202,6 +206,7 @@ type Prepare struct {
 	Epoch   cluster.Epoch
 	Try     uint64 // how many moves were given up in this tenure before: tells the answer to one of these from that to this one
 	Stop    bool   // it will not go anywhere: processes are stopped, hot ones too
+	Sync    bool   // the power may be cut next, so all writes must be made durable
 }
 
 // Begin tells the node that it was granted a service; serving waits for the first Extend.
@@ -369,6 +374,7 @@ type Shut struct {
 type MadeAnew struct {
 	Service cluster.ServiceNo
 	Since   cluster.Instant // when it last served
+	Flushed bool            // its volumes were drained
 	Err     error           // it could not be made sure that all has ended
 }
 
@@ -395,6 +401,7 @@ type Order struct {
 	Reason  string
 	at      cluster.Instant
 	to      cluster.MemberNo
+	flush   flushState
 }
 
 func (Tick) event()       {}

@@ -55,7 +55,9 @@ func (c *Core) moveAway(v *service, o *Order) {
 
 func (c *Core) prepare(v *service) {
 	v.askAgain = 0
-	c.do(Prepare{Service: v.no, Epoch: v.holder.Epoch, Try: v.tries, Stop: v.order.What == "stop" || v.order.What == plan.KindRewind})
+	what := v.order.What
+	c.do(Prepare{Service: v.no, Epoch: v.holder.Epoch, Try: v.tries, Stop: what == "stop" || what == plan.KindRewind || what == state.KindShutdown,
+		Sync: what == state.KindShutdown})
 }
 
 // prepareEvery is how often a service is asked to make itself ready while it is being made anew.
@@ -72,6 +74,9 @@ func (c *Core) onDrained(e Drained) {
 	switch {
 	case errors.Is(e.Err, ErrMadeAnew):
 		v.askAgain = c.now.Add(prepareEvery)
+		return
+	case v.stopsForShutdown():
+		v.drained, v.order.flush.failed = c.now, e.Err != nil
 		return
 	case e.Err != nil:
 		c.abort(v, e.Err)
@@ -111,7 +116,7 @@ func (c *Core) goOn(v *service) {
 	}
 	v.closing, v.closeOf, v.closedAt, v.deadline, v.lost = true, v.holder.Epoch, c.now, 0, o.at
 	v.releasing = &Release{Service: v.no, Epoch: v.holder.Epoch, Inc: c.cfg.Inc, To: o.to, What: clip(o.What, 20), By: clip(o.By, 100),
-		Reason: clip(o.Reason, 300), Why: clip(o.Reason, 300)}
+		Reason: clip(o.Reason, 300), Why: clip(o.Reason, 300), Flushed: true}
 	c.do(Close{Service: v.no, Epoch: v.holder.Epoch, Why: o.What + " requested by " + o.By, Planned: true})
 }
 
@@ -207,7 +212,7 @@ func (c *Core) onMadeAnew(e MadeAnew) {
 	c.dropOrder(v, fmt.Errorf("%s: %w", c.name(v), ErrMadeAnew))
 	v.holder.Fence()
 	v.deadline, v.lost, v.holder.Sticky = 0, e.Since, false
-	v.releasing = &Release{Service: v.no, Epoch: v.holder.Epoch, Inc: c.cfg.Inc, To: c.self, What: "restart", By: "policy", Why: why}
+	v.releasing = &Release{Service: v.no, Epoch: v.holder.Epoch, Inc: c.cfg.Inc, To: c.self, What: "restart", By: "policy", Why: why, Flushed: e.Flushed}
 	v.holder.Shut()
 	v.voter.Release(v.holder.Epoch)
 	c.sendRelease(v)
@@ -217,6 +222,9 @@ func (c *Core) onMadeAnew(e MadeAnew) {
 const lookEvery = 50 * time.Millisecond
 
 func (c *Core) tendOrder(v *service) {
+	if v.stopsForShutdown() {
+		return
+	}
 	if o := v.order; o != nil {
 		if s := c.rec(v); s != nil && s.Lock.Sticky {
 			c.unstick(v) // until it has worked

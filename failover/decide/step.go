@@ -72,7 +72,7 @@ func (c *Core) Step(now cluster.Instant, wall int64, ev Event) []Action {
 	case DiskFailed:
 		c.onDiskFailed(e)
 	case ShuttingDown:
-		c.shuttingDown = true
+		c.onShuttingDown(e)
 	case Draining:
 		c.onDraining(e)
 	case SiteReplica:
@@ -180,6 +180,7 @@ func (c *Core) tick() {
 		c.tendSide(v)
 	}
 	c.tendFences()
+	c.tendShutdown()
 	if c.now >= c.nextRenew {
 		c.nextRenew = c.now.Add(c.renewEvery() - time.Duration(c.now)%c.renewEvery())
 		c.renew()

@@ -28,6 +28,7 @@ type Member struct {
 	Age     time.Duration       // since anybody heard it; 0 for oneself
 	Own     time.Duration       // since the deciding member itself heard it
 	Drained bool
+	Leaving bool              // its daemon is shutting down
 	Deaf    bool              // it is heard, and hears no majority of the voters itself: no lease can be renewed there
 	Fresh   bool              // its present run began a moment ago: what is known of it is not all yet, or is of the run before
 	Cut     cluster.MemberSet // whom it does not hear, or who do not hear it, though they live; only where Outlook is asked
@@ -372,6 +373,8 @@ func (v *View) rank(s *Service, m *Member, name string, place int) (string, int)
 		return name + " has not joined the cluster", 0
 	case m.Own >= v.Timing.Kick:
 		return name + " is unreachable", 0
+	case m.Leaving:
+		return name + " is shutting down", 0
 	case m.Deaf:
 		return name + " cannot receive heartbeats from a majority of the members (check its network and firewall)", 0
 	case s.Lock.Sticky && m.No != h.Node:

@@ -20,6 +20,8 @@ type Data interface {
 	// Drain bounds itself: DrainWait for what is in flight, and a handover for as long as it advances.
 	Drain(context.Context) error
 	Undrain()
+	// Sync makes all writes durable after a Drain. It takes at most DrainWait.
+	Sync(context.Context) error
 	Fence(ctx context.Context, why string) error
 	Gone(context.Context) error
 	SpecChanged()

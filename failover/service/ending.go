@@ -16,6 +16,7 @@ type ending struct {
 	passes  cluster.Instant // and shuts by itself then
 	ended   chan struct{}   // closed when the runner has ended:
 	unended error           // why something of the service may still act
+	flushed bool            // its volumes were drained
 }
 
 // ShutForGood shuts page and gate of a service that ends here, whatever its tenure. Its runner is to be ended next.
@@ -50,7 +51,7 @@ func (s *Runner) MadeAnew() (decide.MadeAnew, bool) {
 	if since == 0 {
 		since = s.w.Now() // it had not begun to serve
 	}
-	return decide.MadeAnew{Service: s.No, Since: since, Err: errors.Join(s.unended, s.ajar)}, true
+	return decide.MadeAnew{Service: s.No, Since: since, Flushed: s.flushed, Err: errors.Join(s.unended, s.ajar)}, true
 }
 
 // OrderRest has everything of an active service stop in good order, under its lease, which is renewed meanwhile. The channel is closed when it has; nil: nobody takes the order.

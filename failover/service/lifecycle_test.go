@@ -156,7 +156,7 @@ func TestAnAbortedMoveRestartsTheService(t *testing.T) {
 		"":             "resume-data mount before-start start-active after-start",
 		"mount":        "resume-data mount",
 		"before-start": "resume-data mount before-start",
-		"start-active": "resume-data mount before-start start-active after-start",
+		"start-active": "resume-data mount before-start start-active",
 	} {
 		withRig(t, "data vip disk"+runHooks, func(r *rig) {
 			r.serve()
@@ -217,7 +217,7 @@ func TestATenureIsReleasedOnlyWhenNothingCanAct(t *testing.T) {
 		{"", "freeze", true, "freeze kill SHUT kill thaw after-stop guard"},
 		{"data", "freeze kill", true, "freeze kill NOT-SHUT kill"},
 		{"", "freeze kill", true, "freeze kill NOT-SHUT kill"},
-		{"", "kill", true, "freeze SHUT kill thaw after-stop guard"},
+		{"", "kill", true, "freeze SHUT kill"},
 		{"hot", "", true, "freeze SHUT guard thaw demote after-stop"},
 		{"hot", "demote", true, "freeze SHUT guard thaw demote kill thaw after-stop guard start-standby"},
 		{"hot", "thaw", true, "freeze SHUT guard thaw kill thaw"},
@@ -237,7 +237,11 @@ func TestATenureIsReleasedOnlyWhenNothingCanAct(t *testing.T) {
 			if epoch, _ := r.Serving(); epoch != 0 || r.MayServe(r.w.Now()) {
 				r.t.Errorf("%+v: the service still serves", c)
 			}
-			time.Sleep(rigLease)
+			if strings.Contains(c.faults, "kill") {
+				time.Sleep(time.Second / 2) // until just before the retry
+			} else {
+				time.Sleep(rigLease)
+			}
 			r.want("guard " + c.want)
 			r.wantAlarm(alarm.Gate, c.faults == "close-gate")
 			want := map[bool]page.State{true: page.Draining, false: page.Fenced}[c.planned]

@@ -30,6 +30,7 @@ type (
 		epoch cluster.Epoch
 		try   uint64
 		stop  bool
+		sync  bool
 	}
 	orderRest    struct{ done chan struct{} } // closed when all has stopped, as far as it does
 	orderChange  struct{}                     // the spec has other processes now: see changeProcesses

@@ -359,6 +359,7 @@ func (d rigData) Run(ctx context.Context)     { <-ctx.Done(); d.r.call("close-da
 func (d rigData) Ready(context.Context) error { return d.r.call("await-data") }
 func (d rigData) Leads() bool                 { return d.r.leads.Load() }
 func (d rigData) Drain(context.Context) error { return d.r.call("flush") }
+func (d rigData) Sync(context.Context) error  { return d.r.call("sync") }
 func (d rigData) Undrain()                    { d.r.call("resume-data") }
 func (d rigData) Gone(context.Context) error  { return d.r.call("await-exit") }
 func (d rigData) SpecChanged()                { d.r.call("respec-data") }

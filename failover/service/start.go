@@ -166,11 +166,14 @@ func (s *Runner) resumeTenure(ctx context.Context, o orderRestore) {
 	err := s.unlessStopped(ctx, func(ctx context.Context) error {
 		return s.procs.Start(ctx, supervise.Active, cluster.Epoch(s.epoch.Load()))
 	})
-	if err != nil && !errors.Is(err, context.Canceled) {
-		s.noteFailure("cannot restart the processes after an aborted move: "+err.Error(), supervise.Then(err, s.Spec().OnFailure.Then))
+	if err != nil {
+		if !errors.Is(err, context.Canceled) {
+			s.noteFailure("cannot restart the processes after an aborted move: "+err.Error(), supervise.Then(err, s.Spec().OnFailure.Then))
+		}
+		return
 	}
 	s.runHooks(ctx, "after-start", nil)
-	if err == nil && s.WhyUnwell() == "" { // the move may have interrupted an earlier start
+	if s.WhyUnwell() == "" { // the move may have interrupted an earlier start
 		s.noteStartedAgain(supervise.Active)
 	}
 }

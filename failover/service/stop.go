@@ -29,6 +29,9 @@ func (s *Runner) makeReadyToMove(ctx context.Context, o orderPrepare) error {
 		return fmt.Errorf("this node is no longer active, or %w", decide.ErrMadeAnew)
 	}
 	s.prepared = true
+	if o.sync {
+		return s.stopForShutdown(ctx)
+	}
 	if !s.Spec().Hot() || o.stop {
 		stop := s.procs.Stop
 		if !o.stop && s.isHung() {
@@ -41,6 +44,18 @@ func (s *Runner) makeReadyToMove(ctx context.Context, o orderPrepare) error {
 		s.runHooks(ctx, "before-stop", nil)
 	}
 	return s.drainData(ctx)
+}
+
+// stopForShutdown cannot be canceled, so it saves as much as it can after an error.
+func (s *Runner) stopForShutdown(ctx context.Context) error {
+	err := errors.Join(s.stopProcesses(ctx), s.drainData(ctx))
+	if s.data != nil {
+		err = errors.Join(err, s.data.Sync(ctx))
+	}
+	if err != nil {
+		s.w.Log.Warn("cannot stop the service gracefully before the shutdown; writes that were not fsynced may be lost", "service", s.Name, "err", err)
+	}
+	return err
 }
 
 // restartProcesses restarts the processes where they are.
@@ -103,6 +118,8 @@ func (s *Runner) restUnderLease(ctx context.Context) {
 	}
 	if err := s.drainData(ctx); err != nil {
 		s.w.Log.Warn("the service is stopping with writes still pending", "service", s.Name, "err", err)
+	} else {
+		s.flushed = true
 	}
 	s.runHooks(ctx, "after-stop", nil)
 }
@@ -145,11 +162,8 @@ func (s *Runner) endTenure(ctx context.Context, o orderClose) {
 			return
 		}
 	}
-	if e := s.procs.Kill(ctx); e != nil {
-		s.w.Log.Error("cannot kill the processes", "service", s.Name, "err", e)
-		if err != nil {
-			return
-		}
+	if !s.killUntilDead(ctx) {
+		return
 	}
 	// A process that is born into a frozen group never gets to its exec, and the thread that made it waits for that.
 	if e := s.procs.Thaw(); e != nil {
@@ -173,6 +187,26 @@ func (s *Runner) endTenure(ctx context.Context, o orderClose) {
 	s.runHooks(ctx, "after-stop", nil)
 	s.releaseShared()
 	s.startStandby(ctx)
+}
+
+// killUntilDead retries until the processes are dead, and returns false if ctx ends first. They must stay frozen
+// meanwhile, because another node may be active already.
+func (s *Runner) killUntilDead(ctx context.Context) bool {
+	err := s.procs.Kill(ctx)
+	if err == nil {
+		return true
+	}
+	const source = "kill"
+	s.w.Log.Error("cannot kill the processes", "service", s.Name, "err", err)
+	s.Needs.SetDoubt(source, Doubt{Why: "its previous processes cannot be killed: " + err.Error(), Remedy: "kill them manually, or reboot this node"})
+	s.TellHealth()
+	for s.waitUntil(ctx, s.w.Now().Add(time.Second)) {
+		if s.procs.Kill(ctx) == nil {
+			s.Needs.ClearDoubt(source)
+			return true
+		}
+	}
+	return false
 }
 
 // freezeProcesses freezes the application, or kills it where it cannot be frozen in time.

@@ -143,7 +143,7 @@ func (s *Runner) CloseTenure(a decide.Close) {
 // OrderPrepare has the runner make the service ready to be given away, or to be stopped. It answers with Drained.
 func (s *Runner) OrderPrepare(a decide.Prepare) {
 	s.moving.Store(true)
-	s.orderOnLoop(orderPrepare{a.Epoch, a.Try, a.Stop})
+	s.orderOnLoop(orderPrepare{a.Epoch, a.Try, a.Stop, a.Sync})
 }
 
 // OrderRestore has it go on here after all.

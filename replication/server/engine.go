@@ -365,9 +365,12 @@ func (w *works) Lead(ctx context.Context, e cluster.Epoch) (Led, error) {
 	return w.openMounts(ctx)
 }
 
-// Drain flushes the images while the stream still accepts operations, and then drains the stream.
+// Drain flushes images and mappings while the stream still accepts operations, and then drains the stream.
 func (w *works) Drain(ctx context.Context) error {
 	if err := w.freezeImages(ctx); err != nil {
+		return err
+	}
+	if err := w.flushMappings(ctx); err != nil {
 		return err
 	}
 	_, err := w.stream.Drain(ctx)
@@ -483,6 +486,8 @@ func (w *works) Order(ctx context.Context, o Order) (json.RawMessage, error) {
 	case OrderAllowUnpreserved:
 		w.stream.AllowUnpreserved()
 		return nil, nil
+	case OrderSync:
+		return nil, w.stream.SyncAll()
 	case OrderHandTo:
 		return w.handTo(ctx, o)
 	case OrderPlanRewind:

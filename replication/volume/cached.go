@@ -59,3 +59,25 @@ func (v *FS) flushMapped(h *handle, off, length int64) {
 		v.notifyPages(h.node.id, off, max(length, 1))
 	}
 }
+
+// FlushMappings makes the kernel write back what was stored through shared mappings. It does that before it drops a
+// dirty page. A mapping keeps its handle open, so only files that are open for writing can have such pages.
+func (v *FS) FlushMappings() {
+	var open []*node
+	for i := range v.nodes.shards {
+		s := &v.nodes.shards[i]
+		s.mu.Lock()
+		for _, n := range s.m {
+			open = append(open, n)
+		}
+		s.mu.Unlock()
+	}
+	for _, n := range open {
+		n.mu.Lock()
+		writable := n.writers > 0
+		n.mu.Unlock()
+		if writable {
+			v.server.InodeNotify(uint64(n.id), 0, 0)
+		}
+	}
+}

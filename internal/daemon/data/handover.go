@@ -136,20 +136,33 @@ func (v *Copy) sendLastWrites(ctx context.Context, srv volumeServer) {
 	if v.IsLeaving != nil && v.IsLeaving(v.No) { // with its group, whose move compares the replicas afterward
 		stall, ending = handOverStall, v.IsLeaving
 	}
-	if !ending(v.No) {
-		return
+	if ending(v.No) {
+		v.awaitRemotes(ctx, srv, stall, func(int64) bool { return ending(v.No) })
 	}
+}
+
+// awaitRemotes is awaitReplica for all remote replicas that are connected and need no resync.
+func (v *Copy) awaitRemotes(ctx context.Context, srv volumeServer, stall time.Duration, wanted func(left int64) bool) {
 	asking, cancel := context.WithTimeout(ctx, stall)
 	defer cancel()
 	st, err := srv.Status(asking)
 	if err != nil {
 		return
 	}
+	var all sync.WaitGroup
 	for _, far := range st.Remotes {
 		if far.Connected && far.Resync == nil {
-			_, _ = v.awaitReplica(ctx, srv, far.Member, stall, func(int64) bool { return ending(v.No) })
+			all.Go(func() { _, _ = v.awaitReplica(ctx, srv, far.Member, stall, wanted) })
 		}
 	}
+	all.Wait()
+}
+
+// awaitRemotesFor gives the remote replicas a limited time to receive the last writes.
+func (v *Copy) awaitRemotesFor(ctx context.Context, srv volumeServer, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	v.awaitRemotes(ctx, srv, limit, func(int64) bool { return true })
 }
 
 // finishHandOver waits for the guest that HandTo has named, if any. The server is drained.

@@ -33,7 +33,8 @@ func (n *Node) handOver() {
 	var wait departure
 	for ; ; time.Sleep(50 * time.Millisecond) {
 		moved, left := n.giveAll(ctx)
-		if len(left) == 0 || ctx.Err() != nil || wait.over(time.Now(), n.stay(left) || moved, n.standbyMayRejoin(left)) {
+		mayRejoin := n.standbyMayRejoin(left)
+		if len(left) == 0 || ctx.Err() != nil || wait.over(time.Now(), mayRejoin && n.stay(left) || moved, mayRejoin) {
 			for name, why := range left {
 				n.log.Warn("cannot hand over the service; it will stop with the daemon", "service", name, "why", why)
 			}

@@ -294,6 +294,7 @@ func (n *Node) Run(ctx context.Context) error {
 			n.reportCleanup()
 			n.restAll(gctx, n.list()) // what nobody takes ends in good order, under its lease
 			n.keepStatus(gctx)
+			n.m.Shutdown(gctx)
 			stop()
 		case <-gctx.Done():
 		}

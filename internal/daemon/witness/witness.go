@@ -177,7 +177,10 @@ const lookEvery = time.Second
 // Run votes in all clusters until ctx ends.
 func (w *Witness) Run(ctx context.Context) error {
 	g, gctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return w.ep.Run(gctx) })
+	listening, closePort := context.WithCancel(context.WithoutCancel(ctx)) // the members need the port during their shutdown
+	defer closePort()
+	var voters errgroup.Group
+	g.Go(func() error { return w.ep.Run(listening) })
 	g.Go(func() error { return member.NotifyOf(gctx, "", w.members) })
 	g.Go(func() error { w.openDoor(gctx); return nil })
 	look := func() {
@@ -186,15 +189,16 @@ func (w *Witness) Run(ctx context.Context) error {
 			w.log.Error("cannot list the clusters", "err", err)
 		}
 		for _, d := range dirs {
-			w.take(g, gctx, d)
+			w.take(&voters, gctx, d)
 		}
 		w.arbiters.Look()
 	}
 	g.Go(func() error {
 		defer w.arbiters.Close()
+		defer closePort()
 		look()
 		rt.Every(gctx, lookEvery, look)
-		return nil
+		return voters.Wait()
 	})
 	return g.Wait()
 }
@@ -259,7 +263,7 @@ func (w *Witness) serve(ctx context.Context, s *Served) error {
 	w.mu.Lock()
 	s.Identity, s.Member, s.State = d.Identity, m, "up"
 	w.mu.Unlock()
-	return m.Run(ctx)
+	return m.RunUntilShutdown(context.WithoutCancel(ctx), ctx)
 }
 
 // List says what is served.

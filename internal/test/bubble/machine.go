@@ -187,9 +187,8 @@ func (m *Machine) openWitness() (func(context.Context) error, error) {
 	voter, err := m.newMember(member.Config{Dir: dir, Local: member.Nothing{}, Version: m.Version, Log: m.log, Realtime: true})
 	return func(ctx context.Context) error {
 		defer dir.Close()
-		defer context.AfterFunc(m.power, m.terminate)()
 		voter.SetLocal(member.Nothing{Step: voter.StepNow})
-		return voter.Run(ctx)
+		return voter.RunUntilShutdown(m.power, ctx)
 	}, err
 }
 

@@ -1,0 +1,37 @@
+package service
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hanode/hanode/failover/decide"
+)
+
+func TestAShutdownSyncsEvenAfterAnError(t *testing.T) {
+	for fault, want := range map[string]string{"": "DRAINED", "stop": "NOT-DRAINED", "flush": "NOT-DRAINED", "sync": "NOT-DRAINED"} {
+		withRig(t, "data", func(r *rig) {
+			r.serve()
+			r.inject(fault, errInjected)
+			r.OrderPrepare(decide.Prepare{Epoch: 1, Stop: true, Sync: true})
+			r.want("stop flush sync " + want)
+		})
+	}
+}
+
+func TestReleasedProcessesStayFrozenUntilTheyAreKilled(t *testing.T) {
+	withRig(t, "", func(r *rig) {
+		r.serve()
+		r.inject("kill", errInjected)
+		r.CloseTenure(decide.Close{Epoch: 1})
+		time.Sleep(1500 * time.Millisecond)
+		r.want("guard freeze SHUT kill kill")
+		r.wantHealth("failed")
+		r.inject("kill", nil)
+		time.Sleep(time.Second)
+		if calls := r.trace(); !strings.HasPrefix(calls, "kill thaw") {
+			r.t.Errorf("the calls after the kill has succeeded are %q", calls)
+		}
+		r.wantHealth("ready")
+	})
+}
