@@ -89,7 +89,7 @@ func TestDaemonWithoutAStandbyStopsItsServiceGracefullyAndAtOnce(t *testing.T) {
 		r.equal("graceful stops", r.took("exec after-stop"), 1)
 		r.equal("the time that the guard gets", time.Duration(r.n.lease.Load()), "3s")
 		within := handOverTime + 2*s.StopTime() + service.DrainWait
-		r.equal("notifications", notifications(), fmt.Sprintf("[EXTEND_TIMEOUT_USEC=%d]", within.Microseconds()))
+		r.equal("notifications", notifications(), fmt.Sprintf("[EXTEND_TIMEOUT_USEC=%d EXTEND_TIMEOUT_USEC=%d]", within.Microseconds(), (4*time.Minute).Microseconds()))
 		_, err := api.LoadLastStatus(r.config.DataDir, time.Now())
 		r.must(err)
 
