@@ -8,6 +8,7 @@ type Turn struct {
 	Gen   cluster.Generation `json:"gen"`
 	First uint64             `json:"first"`
 	ID    TurnID             `json:"id,omitempty"`
+	Promise
 }
 
 // TurnID is a random number that the active chooses when it begins a turn. It tells two turns apart
@@ -39,10 +40,15 @@ func (h History) Add(p cluster.Position) History { return h.Begin(p, 0) }
 
 // Begin is Add for a turn whose identifier is known.
 func (h History) Begin(p cluster.Position, id TurnID) History {
-	if n := len(h); n > 0 && h[n-1].Epoch == p.Epoch && h[n-1].Gen == p.Gen {
+	return h.Append(Turn{Epoch: p.Epoch, Gen: p.Gen, First: p.Seq, ID: id})
+}
+
+// Append adds a turn, unless the last one has the same epoch and generation.
+func (h History) Append(t Turn) History {
+	if n := len(h); n > 0 && h[n-1].Epoch == t.Epoch && h[n-1].Gen == t.Gen {
 		return h
 	}
-	return append(h[:len(h):len(h)], Turn{p.Epoch, p.Gen, p.Seq, id}).newest()
+	return append(h[:len(h):len(h)], t).newest()
 }
 
 // AddRecords adds the turns that begin in a series of records.
@@ -57,7 +63,7 @@ func (h History) AddRecords(b []byte) History {
 		} else {
 			var op Op
 			Parse(b, &op) // a damaged record leaves the identifier unknown
-			h = h.Begin(head.Pos, TurnID(op.Off))
+			h = h.Append(turnOf(head, &op))
 		}
 		b = b[head.Len:]
 	}

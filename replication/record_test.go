@@ -74,7 +74,7 @@ func FuzzParse(f *testing.F) {
 }
 
 func TestForkIsTheLastCommonRecord(t *testing.T) {
-	common := History{{1, 1, 1, 0}, {2, 3, 10, 0}}
+	common := History{{Epoch: 1, Gen: 1, First: 1}, {Epoch: 2, Gen: 3, First: 10}}
 	third := func(id TurnID) History { return common.Begin(cluster.Position{Epoch: 3, Gen: 4, Seq: 21}, id) }
 	for _, c := range []struct {
 		what         string
@@ -91,7 +91,7 @@ func TestForkIsTheLastCommonRecord(t *testing.T) {
 		{"a restored site has repeated a turn", third(7), third(8), 40, 25, 20, true},
 		{"an older version has dropped the identifier", third(7), third(0), 40, 25, 25, true},
 		{"an older version is the source", third(0), third(7), 40, 25, 25, true},
-		{"nothing in common", common, History{{1, 1, 2, 0}}, 40, 9, 0, false},
+		{"nothing in common", common, History{{Epoch: 1, Gen: 1, First: 2}}, 40, 9, 0, false},
 		{"an empty copy", common, nil, 40, 0, 0, false},
 	} {
 		for range 2 {
@@ -104,7 +104,7 @@ func TestForkIsTheLastCommonRecord(t *testing.T) {
 }
 
 func TestCutTakesTurnsBack(t *testing.T) {
-	h := History{{1, 1, 1, 0}, {2, 3, 10, 0}, {3, 4, 21, 0}}
+	h := History{{Epoch: 1, Gen: 1, First: 1}, {Epoch: 2, Gen: 3, First: 10}, {Epoch: 3, Gen: 4, First: 21}}
 	if got := h.Cut(20); len(got) != 2 || got.Last(20) != (cluster.Position{Epoch: 2, Gen: 3, Seq: 20}) {
 		t.Errorf("cut at 20: %v", got)
 	}

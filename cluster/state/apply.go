@@ -107,7 +107,9 @@ func (s *State) lockCommand(index uint64, c *Command) (Outcome, bool) {
 	if o.Result == lock.Accepted && (c.Grant != nil || c.Force != nil) {
 		s.moved(v, before, index, c)
 	}
-	if o.Result == lock.Accepted && c.Remount != nil {
+	if o.Result == lock.Accepted && c.Remount != nil && c.Remount.Distrusted {
+		s.event(index, c, "replica-distrusted", v.Name, "warn", fmt.Sprintf("the replica on %s is out of sync, because its backing directory was changed outside hanode", s.MemberName(c.Remount.Node.Node)))
+	} else if o.Result == lock.Accepted && c.Remount != nil {
 		s.event(index, c, "remount", v.Name, "warn", fmt.Sprintf("the replica on %s may have lost writes that were not fsynced, because its backing file system was remounted", s.MemberName(c.Remount.Node.Node)))
 	}
 	if d := c.Decision; d != nil && o.Result == lock.Accepted && (c.Degrade != nil || c.InSync != nil || c.Sticky != nil) {

@@ -181,7 +181,8 @@ type InSync struct {
 // Remount is lock.Remount for one service.
 type Remount struct {
 	lock.Remount
-	Service cluster.ServiceNo `pb:"9"`
+	Service    cluster.ServiceNo `pb:"9"`
+	Distrusted bool              `pb:"21"` // the cause is not a remount (D23); level 6
 }
 
 // Sticky is lock.Sticky for one service.

@@ -154,6 +154,14 @@ func (s *State) withData(v *Service, spec *cluster.ServiceSpec) {
 	v.Lock.Gen++
 }
 
+// FirstReplica names the node from whose files the volumes that a spec adds to a service would start, and reports whether that is its active node.
+func (s *State) FirstReplica(next *cluster.ServiceSpec) (node string, active bool) {
+	if v := s.ServiceByName(next.Name); v != nil && v.Lock.Holder.Inc != 0 {
+		return s.MemberName(v.Lock.Holder.Node), true
+	}
+	return firstOf(next.Nodes), false
+}
+
 func firstOf(l []string) string {
 	if len(l) == 0 {
 		return ""

@@ -92,6 +92,14 @@ var (
 		Action: "Check whether the process is hung, and whether it " +
 			"[marks its changes](../guides/replicated-memory.md#checkpoint-modes)."})
 
+	ReplicaDistrusted = declare(Kind{Code: "replica-distrusted", Severity: Crit, Ends: WithCopy,
+		Text: "{node} cannot run {object} from its replica, because {why}",
+		Remedy: "the replica is repaired automatically while {object} runs on another node; " +
+			"if no other node can run it, hanode status shows how to start it",
+		Section: VolumeSection,
+		Meaning: "A replica is not what its node last stored, for example because its backing directory was restored from a backup.",
+		Action:  "See [A replica is distrusted](../troubleshooting/storage-failures.md#a-replica-is-distrusted)."})
+
 	ReplicaHeld = declare(Kind{Code: "replica-held", Severity: Crit, Ends: WithCopy,
 		Text: "{node} has stopped replicating {object}: {why}",
 		Remedy: "to see what exists only on this replica and how to keep it, run hanode volume resync {object} " +

@@ -452,11 +452,11 @@ func (c *Core) afterPowerLoss(v *service) (reports []lock.Durable, lost bool) {
 	for _, n := range l.InSync.List() {
 		d := lock.Durable{Node: lock.Holder{Node: n, Inc: c.st.Group.Admission(n).Inc}}
 		if n == c.self {
-			r, ok := v.data.replicas[n]
-			if !ok || !r.Good {
+			pos, known := c.rankedPosition(v)
+			if !known {
 				continue
 			}
-			d.Epoch, d.Gen, d.Seq = r.Pos.Epoch, r.Pos.Gen, r.Pos.Seq
+			d.Epoch, d.Gen, d.Seq = pos.Epoch, pos.Gen, pos.Seq
 			reports = append(reports, d)
 			continue
 		}
@@ -475,11 +475,11 @@ func (c *Core) afterPowerLoss(v *service) (reports []lock.Durable, lost bool) {
 // durable fills in what this member has found durable, for the leader that asks after a power loss.
 func (c *Core) durable(v *service, r *Report) {
 	s := c.rec(v)
-	own, ok := v.data.replicas[c.self]
-	if s == nil || !ok || !own.Good || !s.Lock.Data || !s.Lock.AllRebooted(&c.st.Group) {
+	pos, known := c.rankedPosition(v)
+	if s == nil || !known || !s.Lock.Data || !s.Lock.AllRebooted(&c.st.Group) {
 		return
 	}
-	r.Durable, r.DurEpoch, r.DurGen, r.DurSeq = true, own.Pos.Epoch, own.Pos.Gen, own.Pos.Seq
+	r.Durable, r.DurEpoch, r.DurGen, r.DurSeq = true, pos.Epoch, pos.Gen, pos.Seq
 }
 
 // ownReport is this member's word on a service. A standby whose copy cannot be opened or brought forward is not well, so that the service goes to whoever has one that can:

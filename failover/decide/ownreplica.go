@@ -36,10 +36,12 @@ func (c *Core) onOwnReplica(e OwnReplica) {
 	if now != was && l.InSync.Has(c.self) { // a Grant may depend on it
 		c.nextBeat = min(c.nextBeat, c.soon())
 	}
-	if f := e.Before; now == cluster.ReplicaRemounted && c.recordsRemounts() && f != nil && f.InSync.Has(c.self) && !f.Rebooted && plan.VouchesForReplicas(l) {
-		c.proposeOnce(&v.data.reporting, &state.Command{Remount: &state.Remount{Service: v.no, Remount: lock.Remount{Epoch: f.Epoch, Gen: f.Gen, Node: c.me()}}})
+	lost := now == cluster.ReplicaRemounted || now == cluster.ReplicaDistrusted
+	if f := e.Before; lost && c.recordsRemounts() && f != nil && f.InSync.Has(c.self) && !f.Rebooted && plan.VouchesForReplicas(l) {
+		c.proposeOnce(&v.data.reporting, &state.Command{Remount: &state.Remount{Service: v.no, Remount: lock.Remount{Epoch: f.Epoch, Gen: f.Gen, Node: c.me()},
+			Distrusted: now == cluster.ReplicaDistrusted && c.st.FeatureLevel >= cluster.LevelEvidence}})
 	}
-	if now == cluster.ReplicaRemounted { // D21 decides from now on
+	if lost { // D21 decides from now on
 		v.data.suspectIn = 0
 	}
 }
@@ -51,7 +53,7 @@ func (c *Core) unstickForStandby(v *service) {
 	if s == nil || !s.Lock.Sticky || s.Lock.Holder != c.me() || v.holder.Epoch != s.Lock.Epoch || v.data.alone != 0 || c.now < v.data.retry {
 		return
 	}
-	if r := c.ownReport(v).Replica; r != cluster.ReplicaFailed && r != cluster.ReplicaRemounted {
+	if r := c.ownReport(v).Replica; r == cluster.ReplicaOpen || r == cluster.ReplicaClosed {
 		return
 	}
 	l, me := &s.Lock, c.st.MemberName(c.self)
@@ -110,9 +112,22 @@ func (c *Core) reportReplica(v *service, r *plan.Report) {
 		r.OpenError = v.data.replicas[c.self].Failed
 	case r.Replica == cluster.ReplicaClosed && v.data.closedAt != 0 && c.now.Sub(v.data.closedAt) >= openWithin:
 		r.Replica = cluster.ReplicaFailed
+	case r.Replica == cluster.ReplicaDistrusted && c.st.FeatureLevel < cluster.LevelEvidence:
+		r.Replica, r.Ready, r.Unhealthy = cluster.ReplicaFailed, false, true
+	case r.Replica == cluster.ReplicaDistrusted:
+		r.Ready = false
 	case r.Replica == cluster.ReplicaRemounted && !c.recordsRemounts():
 		if r.Replica = cluster.ReplicaOpen; v.data.told.InSync.Without(c.self) != 0 {
 			r.Ready, r.Unhealthy = false, true
 		}
 	}
+}
+
+// rankedPosition is the position with which this node's replica competes after a power loss of all. A distrusted replica outranks none.
+func (c *Core) rankedPosition(v *service) (_ cluster.Position, known bool) {
+	if v.data.own.State == cluster.ReplicaDistrusted {
+		return cluster.Position{}, true
+	}
+	own := v.data.replicas[c.self]
+	return own.Pos, own.Good
 }

@@ -12,12 +12,14 @@ import (
 )
 
 // remount ends the tenure of a with a disk error, reports a remount, and commits the resulting proposals.
-func (k *bench) remount() {
+func (k *bench) remount() { k.reopenAs(cluster.ReplicaRemounted) }
+
+func (k *bench) reopenAs(found cluster.ReplicaState) {
 	k.step(DiskFailed{Service: 1, Text: "EIO", Ended: true})
 	k.step(Shut{Service: 1, Epoch: 1})
 	facts, _ := k.c.Facts(1)
 	var commands []*state.Command
-	acts := k.step(OwnReplica{Service: 1, Seq: 1, State: cluster.ReplicaRemounted, Before: &facts.Facts})
+	acts := k.step(OwnReplica{Service: 1, Seq: 1, State: found, Before: &facts.Facts})
 	for _, act := range append(acts, k.step(Tick{})...) {
 		if p, ok := act.(Propose); ok {
 			commands = append(commands, p.Command)
@@ -132,5 +134,21 @@ func TestAServiceKeepsItsNodeWhileItsReplicaOpens(t *testing.T) {
 	}
 	if p := find[Propose](beat(cluster.ReplicaOpen)); p == nil || p.Command.Grant.Service != 1 {
 		t.Errorf("web was not granted: %s", k.c.svcs[0].verdict)
+	}
+}
+
+func TestADistrustedReplicaIsNeverChosen(t *testing.T) {
+	for level, want := range map[uint64]cluster.ReplicaState{cluster.LevelMachines: cluster.ReplicaFailed, cluster.LevelEvidence: cluster.ReplicaDistrusted} {
+		k := dataBench(t)
+		k.c.st.FeatureLevel = level
+		k.apply(&state.Command{Degrade: &state.Degrade{Service: 1, Degrade: lock.Degrade{Epoch: 1, Gen: k.lock().Gen, Out: cluster.SetOf(b)}}})
+		k.step(Replica{Service: 1, Copy: cluster.Copy{Member: a, Good: true, Pos: cluster.Position{Epoch: 1, Seq: 9}}})
+		k.reopenAs(cluster.ReplicaDistrusted)
+		if r := k.c.report(k.c.svcs[0]); r.Replica != want || !r.Durable || r.DurSeq != 0 {
+			t.Errorf("level %d reports %+v", level, r)
+		}
+		if d := k.c.view().Decide(k.c.facts(k.c.svcs[0])); d.Move || !d.Blocked {
+			t.Errorf("level %d decides %+v", level, d)
+		}
 	}
 }

@@ -387,6 +387,8 @@ func (v *View) rank(s *Service, m *Member, name string, place int) (string, int)
 	}
 	to := lock.Holder{Node: m.No, Inc: m.Inc}
 	switch r := s.Lock.MayHold(v.Group, to); {
+	case s.Reports[m.No].Replica == cluster.ReplicaDistrusted:
+		return name + " has a replica that was restored or changed outside hanode", 0
 	case r == lock.Rebooted && s.PowerLost && s.Lock.Highest(v.Group, to, s.Durable):
 	case r == lock.Rebooted && s.PowerLost && len(s.Durable) == s.Lock.InSync.Len():
 		return fmt.Sprintf("%s has less data than another replica, after %s", name, WhyAllLostWrites(s.Lock)), 0

@@ -17,10 +17,10 @@ func (s *Service) needsOpenReplica() bool {
 	return len(s.Spec.Volumes) > 0 && VouchesForReplicas(s.Lock)
 }
 
-// holderLostReplica reports whether the last active node's replica cannot be opened or was remounted.
+// holderLostReplica reports whether the last active node's replica cannot be opened, is distrusted or was remounted.
 func (s *Service) holderLostReplica() bool {
 	n := s.Lock.Holder.Node
-	return s.Reports[n].Replica == cluster.ReplicaFailed || s.Lock.Remounted(n)
+	return s.Reports[n].Replica == cluster.ReplicaFailed || s.Reports[n].Replica == cluster.ReplicaDistrusted || s.Lock.Remounted(n)
 }
 
 // HolderVerified reports whether the last active node is still serving, or has opened its replica and found it intact. Otherwise no

@@ -82,6 +82,3 @@ func legacyLease(d *Decision) time.Duration {
 //
 // Older nodes apply this test to the answers of new ones too, so the error in netid/vip keeps the phrase.
 func legacyAddressInUse(what string) bool { return strings.Contains(what, "is in use already") }
-
-// LegacyCacheLost reports whether the loss in a decision of an older release describes a power failure of all in-sync replicas.
-func LegacyCacheLost(lost string) bool { return strings.Contains(lost, " lost their power: ") }

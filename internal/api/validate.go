@@ -1,5 +1,7 @@
 package api
 
+import "encoding/json"
+
 // ValidateRequest asks one member about a spec that is to be put in force.
 type ValidateRequest struct {
 	Compiled []byte       `json:"compiled" doc:"The compiled spec."`
@@ -13,6 +15,7 @@ type Validation struct {
 	Users    map[string]string `json:"users"` // what must be the same everywhere: name: "uid:gid"
 	Files    map[string]string `json:"files"` // path: digest
 	Warnings List[Obstacle]    `json:"warnings,omitempty"`
+	Stored   json.RawMessage   `json:"stored,omitempty"` // what the node already has of the added volumes; only for other nodes
 }
 
 // Obstacle is one thing in the way.

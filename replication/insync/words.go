@@ -61,6 +61,22 @@ func (m Mode) String() string {
 	return "?"
 }
 
+// PromiseOf returns what an active node promises whose volumes have these modes (D22).
+func PromiseOf(modes []Mode) replication.Promise {
+	p := replication.Promise{Replicated: replication.AllAcknowledged}
+	for i, m := range modes {
+		switch m {
+		case Async:
+			p.Replicated = replication.NoGuarantee
+			continue
+		case SyncOnFsync:
+			p.Replicated = min(p.Replicated, replication.AllSynced)
+		}
+		p.SyncVolumes |= 1 << i
+	}
+	return p
+}
+
 // AppliesOnlyDurable reports whether a replica must sync a record before it applies it (D20). If no fsync waits for the replica,
 // its disk could otherwise store a later operation before the data that the program had synced.
 func AppliesOnlyDurable(m Mode, remote bool) bool { return remote || m == Async }

@@ -61,6 +61,11 @@ type State struct {
 	UncleanAt uint64 `json:"unclean_at,omitempty"` // the first record after the latest promotion that followed a power failure; 0: none is known
 
 	RemountedIn string `json:"remounted_in,omitempty"` // the boot in which the replica lost its page cache, until it is resynced or promoted (D21)
+
+	// Evidence for the data gate (D22).
+	Adopted    []string      `json:"adopted,omitempty"`    // volumes that had files before the first record, until a resync replaces them
+	Recreated  cluster.Epoch `json:"recreated,omitempty"`  // see loss.Candidate
+	Distrusted string        `json:"distrusted,omitempty"` // why the replica is not what this node last stored, until it is resynced or forced
 }
 
 // Preserved is the last consistent state of a replica that is being repaired. The trees have a

@@ -20,7 +20,7 @@ type assessment struct {
 func (s *assessment) current(r *Replica) *Replica {
 	var found *Replica
 	for _, k := range s.remaining {
-		if k.Usable() && k.Consistent && (k.Active || k.InSync) && (!k.Unconfirmed || k.Site == r.Site) && (found == nil || k.Active) {
+		if k.Usable() && k.Consistent && k.Distrusted == "" && (k.Active || k.InSync) && (!k.Unconfirmed || k.Site == r.Site) && (found == nil || k.Active) {
 			found = k
 		}
 	}
@@ -52,7 +52,7 @@ func (s *assessment) examine(r *Replica) {
 			}
 		}
 	}
-	if loss.Operations == 0 && !loss.OnlyConsistent && !loss.Unrelated && len(loss.Divergent) == 0 {
+	if loss.Operations == 0 && !loss.OnlyConsistent && !loss.Unrelated && len(loss.Divergent)+len(loss.Adopted) == 0 {
 		return
 	}
 	for _, k := range s.remaining {
@@ -80,7 +80,7 @@ func (s *assessment) compare(r *Replica, loss *Loss) (undecided []string) {
 	var best *Replica
 	var shared uint64
 	for _, k := range s.remaining {
-		if !k.Usable() || k.Released && !k.Active {
+		if !k.Usable() || k.Released && !k.Active || k.Distrusted != "" {
 			continue
 		}
 		seq, known := Shared(r, k)
@@ -97,7 +97,8 @@ func (s *assessment) compare(r *Replica, loss *Loss) (undecided []string) {
 	// Files without a position are a first resync in progress, or were never served by hanode.
 	unversioned := r.Position.Seq == 0
 	operations := operationsAfter(r, shared)
-	switch {
+	switch loss.Adopted = unshared(r, shared); {
+	case len(loss.Adopted) > 0:
 	case best != nil && operations == 0 && (shared > 0 || unversioned && !r.Usable()):
 		if r.Active { // the next write would exist only here
 			s.uncovered = append(s.uncovered, r)

@@ -84,6 +84,16 @@ func operationsAfter(r *Replica, seq uint64) uint64 {
 	return n
 }
 
+// unshared names the volumes whose adopted files are missing from a replica that has the operations of r up to a sequence.
+func unshared(r *Replica, seq uint64) (volumes []string) {
+	for _, a := range r.Adopted {
+		if r.Usable() && r.History.Last(seq).Epoch <= a.After {
+			add(&volumes, a.Volume)
+		}
+	}
+	return volumes
+}
+
 // hasSet reports whether r has a divergent set that contains the operations of set.
 func hasSet(r *Replica, set DivergentSet) bool {
 	for _, own := range r.Divergent {

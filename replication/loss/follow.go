@@ -18,7 +18,7 @@ func Follow(service string, r, source Replica, forced cluster.Epoch) Answer {
 // predates reports whether r is merely older than every turn that the source still remembers. Only a
 // forced promotion or a change of site can give up acknowledged writes, and there has been none since.
 func predates(r, source *Replica, forced cluster.Epoch) bool {
-	return PredatesHistory(r, source) && forced <= r.Position.Epoch && ticket.TermOf(r.Position.Epoch) == ticket.TermOf(source.Position.Epoch)
+	return PredatesHistory(r, source) && len(unshared(r, r.Position.Seq)) == 0 && forced <= r.Position.Epoch && ticket.TermOf(r.Position.Epoch) == ticket.TermOf(source.Position.Epoch)
 }
 
 // RolledBack reports whether the history of an active shows that its site has forgotten writes which r

@@ -38,6 +38,10 @@ type Replica struct {
 	Preserved bool `json:"preserved,omitempty"`
 	// Released: an operator has given up this data. It can be overwritten at any moment, so it is no evidence.
 	Released bool `json:"released,omitempty"`
+	// Distrusted: why it is not what its node last stored. It is then no evidence either, and only force promotes it.
+	Distrusted string `json:"distrusted,omitempty"`
+	// Adopted lists the volumes with files that no operation has created.
+	Adopted []Adoption `json:"adopted,omitempty"`
 
 	Origin   string              `json:"origin,omitempty"`
 	History  replication.History `json:"history,omitempty"`
@@ -64,6 +68,12 @@ type Replica struct {
 	Divergent []DivergentSet `json:"divergent,omitempty"`
 
 	Disks []Disk `json:"disks,omitempty"` // of each volume; none: unknown
+}
+
+// Adoption is a volume that entered the service with existing files. Another replica has them only if it shares a record of a later epoch.
+type Adoption struct {
+	Volume string        `json:"volume"`
+	After  cluster.Epoch `json:"after"`
 }
 
 // Disk is the file system that holds a volume.
@@ -167,6 +177,7 @@ type Loss struct {
 	OnlyConsistent bool           // no usable replica remains
 	Unrelated      bool           // no remaining replica shares any history with it
 	Inconsistent   bool           // the affected replica cannot be promoted either
+	Adopted        []string       // volumes whose adopted files no remaining replica has received
 	Divergent      []DivergentSet // saved sets that exist nowhere else
 }
 

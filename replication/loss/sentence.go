@@ -70,6 +70,9 @@ func (s *assessment) describe(l *Loss) string {
 	case l.Operations > 0:
 		parts = append(parts, fmt.Sprintf("%s of %s on %s that %s", count(l.Operations, "operation"), service, l.Node, others))
 	}
+	if len(l.Adopted) > 0 && !l.OnlyConsistent && !l.Unrelated {
+		parts = append(parts, fmt.Sprintf("the files that were adopted on %s as volume %s of %s, which %s", l.Node, list(l.Adopted), service, others))
+	}
 	if n := len(l.Divergent); n > 0 {
 		parts = append(parts, fmt.Sprintf("%s of %s saved on %s", count(uint64(n), "divergent set"), service, l.Node))
 	}

@@ -51,8 +51,19 @@ type AsideOptions struct {
 	Now      time.Time
 	Why      string
 
-	// Omit returns why the files of a volume need not be copied into a set that begins in an epoch, or "". It may be nil.
-	Omit func(volume uint8, epoch cluster.Epoch) string
+	Excludes replication.Guarantee // see Set
+	// Omit returns why the files of a volume need not be copied, or "". It may be nil.
+	Omit func(volume uint8) string
+	// Required reports whether the files of a volume must be copied even beyond Most. It may be nil.
+	Required func(volume uint8) bool
+	Room     int64 // bytes that the required files may take if they exceed Most
+}
+
+// TooLarge is the error for required files that do not fit into a set.
+type TooLarge struct{ Need, Room int64 }
+
+func (e *TooLarge) Error() string {
+	return fmt.Sprintf("the files take %d bytes, but only %d are allowed", e.Need, e.Room)
 }
 
 // Set is one that was set aside.
@@ -74,6 +85,8 @@ type Set struct {
 	Span time.Duration `json:"span,omitempty"`
 	// Lost counts the operations between the fork and From, which the journal no longer had.
 	Lost uint64 `json:"lost,omitempty"`
+	// Excludes is the class of writes of which the set is proven to contain none.
+	Excludes replication.Guarantee `json:"excludes,omitempty"`
 }
 
 // AsideFile is one inode that the operations touch.
@@ -151,6 +164,9 @@ func setAside(ctx context.Context, opt AsideOptions) (Set, error) {
 			return ReadSet(opt.Dir, s.Name)
 		}
 	}
+	if err := a.checkRoom(); err != nil {
+		return Set{}, errors.Join(err, os.RemoveAll(a.dir))
+	}
 	a.noteFork()
 	if err := a.paths(ctx); err != nil {
 		return Set{}, err
@@ -163,7 +179,7 @@ func setAside(ctx context.Context, opt AsideOptions) (Set, error) {
 		}
 		a.set.Files = append(a.set.Files, *a.files[k])
 	}
-	a.set.Made, a.set.Why = opt.Now.UTC(), opt.Why
+	a.set.Made, a.set.Why, a.set.Excludes = opt.Now.UTC(), opt.Why, opt.Excludes
 	a.set.Name = fmt.Sprintf("%d-%d-%s", a.set.From.Epoch, a.set.From.Gen, a.set.Made.Format("20060102T150405.000Z"))
 	if err := a.finish(); err != nil {
 		return Set{}, err
@@ -314,6 +330,24 @@ func (a *aside) paths(ctx context.Context) error {
 	return nil
 }
 
+func (a *aside) required(volume uint8) bool { return a.opt.Required != nil && a.opt.Required(volume) }
+
+// checkRoom returns *TooLarge before anything is copied.
+func (a *aside) checkRoom() error {
+	size := TooLarge{Room: max(a.opt.Most, a.opt.Room)}
+	for k := range a.files {
+		if t := a.tree(k.volume); t != nil && a.required(k.volume) {
+			if s, err := t.Stat(k.id); err == nil && s.Mode&unix.S_IFMT == unix.S_IFREG { // keep reports the errors
+				size.Need += min(s.Blocks*512, s.Size)
+			}
+		}
+	}
+	if size.Need > size.Room {
+		return &size
+	}
+	return nil
+}
+
 // keep describes a file and copies its content.
 func (a *aside) keep(ctx context.Context, k fileKey, f *AsideFile) error {
 	t := a.tree(k.volume)
@@ -336,13 +370,13 @@ func (a *aside) keep(ctx context.Context, k fileKey, f *AsideFile) error {
 		return nil
 	}
 	f.Size = s.Size
-	if a.opt.Omit != nil && a.set.Lost == 0 {
-		if f.Omitted = a.opt.Omit(k.volume, a.set.From.Epoch); f.Omitted != "" {
+	if a.opt.Omit != nil {
+		if f.Omitted = a.opt.Omit(k.volume); f.Omitted != "" {
 			a.set.Omitted++
 			return nil
 		}
 	}
-	if used := min(s.Blocks*512, s.Size); a.set.Kept+used > a.opt.Most {
+	if used := min(s.Blocks*512, s.Size); a.set.Kept+used > a.opt.Most && !a.required(k.volume) {
 		f.Omitted = fmt.Sprintf("its %d bytes would make the set exceed the limit of %d bytes", used, a.opt.Most)
 		a.set.Omitted++
 		return nil

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,7 +11,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/human"
+	"github.com/hanode/hanode/replication/loss"
 	"github.com/hanode/hanode/replication/resync"
+	"github.com/hanode/hanode/replication/stream"
 )
 
 // asideDir is where the service keeps what was set aside.
@@ -39,7 +44,7 @@ func (a *asides) list(dir string) (out []Aside) {
 			x.Set = e.Name()
 			if s, err := resync.Summarize(dir, e.Name()); err == nil { // a damaged one is told without its numbers
 				x.To, x.Operations, x.Bytes = s.To, int64(s.Operations), s.Kept
-				x.SpanMs, x.Lost = s.Span.Milliseconds(), s.Lost
+				x.SpanMs, x.Lost, x.Excludes = s.Span.Milliseconds(), s.Lost, s.Excludes
 			}
 		}
 		now[x.Set] = x
@@ -49,15 +54,34 @@ func (a *asides) list(dir string) (out []Aside) {
 	return out
 }
 
+// A divergent set has up to setLimit bytes of files. Those that may contain fsynced writes can take up to setRoom instead, which leaves space
+// for the resync. Tests lower both.
+var (
+	setLimit int64 = 10 << 30
+	setRoom        = func(free int64) int64 { return free / 2 }
+)
+
 // setAside keeps operations that nobody else has, and the content of what they touch, before they go.
-func (w *works) setAside(from, to uint64) error {
-	var names []string
-	for i := range w.start.Volumes {
-		names = append(names, w.start.Volumes[i].Name)
+func (w *works) setAside(tail loss.Tail) error {
+	fs, err := w.trees[0].Statfs()
+	if err != nil {
+		return err
 	}
-	set, err := resync.SetAside(w.h.ctx, resync.AsideOptions{Dir: w.asideDir(), Journal: w.journal, From: from, To: to, Trees: w.trees, Names: names,
-		Changes: w.stream.VolumeChanges(), Now: time.Now(), Omit: w.omitFromSet,
+	set, err := resync.SetAside(w.h.ctx, resync.AsideOptions{Dir: w.asideDir(), Journal: w.journal, From: tail.From, To: tail.To, Trees: w.trees,
+		Names: cluster.VolumeNames(w.start.Volumes), Changes: w.stream.VolumeChanges(), Now: time.Now(), Excludes: tail.Excludes,
+		Most: setLimit, Room: setRoom(int64(fs.Bavail) * fs.Bsize),
+		Required: func(volume uint8) bool { return !tail.MayOmit(volume) },
+		Omit: func(volume uint8) string {
+			if w.start.Volumes[volume-1].Image() && tail.Unsynced(volume) {
+				return "the image was not copied, because no fsync had completed for these writes"
+			}
+			return ""
+		},
 		Why: "the service continued on another node without these operations"})
+	if large := new(resync.TooLarge); errors.As(err, &large) {
+		return fmt.Errorf("%w: they take %s, so the disk of %s needs %s of free space", stream.ErrSetTooLarge,
+			human.Bytes(large.Need), w.start.Volumes[0].Backing, human.Bytes(2*large.Need))
+	}
 	if err != nil {
 		return err
 	}

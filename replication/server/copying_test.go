@@ -19,6 +19,7 @@ import (
 	"github.com/hanode/hanode/internal/test/sysfault"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/journal"
+	"github.com/hanode/hanode/replication/loss"
 	"github.com/hanode/hanode/replication/resync"
 	"github.com/hanode/hanode/replication/stream"
 )
@@ -42,7 +43,7 @@ func TestDivergentWritesAreSavedRolledBackAndRestored(t *testing.T) {
 		b.diverge()
 		a := b.a
 		last := a.journal.Last().Seq
-		wantReported(b, "^mkdir", func() error { return a.setAside(last, last) })
+		wantReported(b, "^mkdir", func() error { return a.setAside(loss.Tail{From: last, To: last}) })
 		wantReported(b, "^read", func() error { _, _, err := a.copying.undo(last, last); return err })
 		b.settle()
 		a.wantContent("data/tree/f", "old")

@@ -41,6 +41,8 @@ type works struct {
 	ended   chan struct{} // closed when the stream's Run has returned
 	halt    context.CancelFunc
 
+	lastReceipt func()
+
 	copying   copying
 	checking  checking
 	asides    asides
@@ -116,6 +118,9 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 	if err != nil {
 		return ready, err
 	}
+	if err := s.examine(&st, w.journal, ready.Made); err != nil {
+		return ready, err
+	}
 	if s.hasOldFiles(set) {
 		st.Clean, st.Boot = false, ""
 	}
@@ -147,6 +152,7 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 		return ready, err
 	}
 	ready.Warnings = append(ready.Warnings, warnings...)
+	w.noteAdopted(&st)
 	suspect := w.openIntent(&st)
 	st.Whole = false
 	if err := w.store(st); err != nil { // before anything is changed: this boot, and not ended in good order
@@ -164,7 +170,7 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 		return ready, err
 	}
 	run, halt := context.WithCancel(context.WithoutCancel(ctx))
-	w.halt = halt
+	w.halt, w.lastReceipt = halt, w.startReceipts()
 	w.h.wg.Go(func() {
 		defer close(w.ended)
 		if err := w.stream.Run(run); err != nil {
@@ -183,7 +189,7 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 	if err := w.startFeed(); err != nil {
 		ready.Warnings = append(ready.Warnings, "no restore points can be recorded: "+err.Error())
 	}
-	ready.Pos, ready.Patch, ready.Remounted = w.journal.Last(), w.holdsPatch(), w.remounted.Load()
+	ready.Pos, ready.Patch, ready.Remounted, ready.Distrusted = w.journal.Last(), w.holdsPatch(), w.remounted.Load(), st.Distrusted
 	if st.Inconsistent {
 		ready.Inconsistent = "the resync of this replica has not finished"
 		if st.Why != "" {
@@ -416,6 +422,7 @@ func (w *works) shut(orderly bool) error {
 	if orderly {
 		errs = append(errs, w.stream.Shutdown())
 	}
+	w.lastReceipt()
 	w.keep()
 	for _, t := range w.trees {
 		errs = append(errs, t.Close())

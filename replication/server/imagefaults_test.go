@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/test/sysfault"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/image"
@@ -104,13 +103,6 @@ func TestAFailedWriteToAnImageEndsTheTenureAndTheProcess(t *testing.T) {
 		pass(endWithin)
 		wantEqual(b, "forced exits", b.exits.Load(), 1)
 	})
-}
-
-func TestADivergentImageIsOmittedOnlyWithoutSyncedWrites(t *testing.T) {
-	w := &works{facts: granted(2), start: Start{Volumes: []cluster.VolumeSpec{{Layout: "image"}, {Layout: "image", Mode: "async"}, {}}}}
-	for i, want := range []string{"no fsync had completed", "", ""} {
-		wantText(t, w.omitFromSet(uint8(i+1), 1), want)
-	}
 }
 
 func TestAStandbyExitsIfItsMountOrItsFileSystemIsLost(t *testing.T) {

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,7 +10,6 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/image"
@@ -209,18 +207,4 @@ func (w *works) growImage(o Order) error {
 		return fmt.Errorf("volume %q has no image", o.Volume)
 	}
 	return w.images[i].Grow(size)
-}
-
-// omitFromSet returns why a divergent set that begins in an epoch needs no copy of a volume's files, or "" if it does.
-func (w *works) omitFromSet(number uint8, epoch cluster.Epoch) string {
-	facts := w.known()
-	if v := &w.start.Volumes[number-1]; v.Image() && !mayHaveSyncedWrites(v, &facts, epoch) {
-		return "the image was not copied, because no fsync had completed for these writes"
-	}
-	return ""
-}
-
-// mayHaveSyncedWrites reports whether the active node may be missing writes of an epoch for which an fsync had returned.
-func mayHaveSyncedWrites(v *cluster.VolumeSpec, f *cluster.Facts, epoch cluster.Epoch) bool {
-	return cmp.Or(v.Mode == "async", f.Forced > epoch, f.Away, f.Epoch <= epoch, ticket.TermOf(f.Epoch) != ticket.TermOf(epoch))
 }

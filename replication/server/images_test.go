@@ -16,7 +16,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/internal/base/page"
 	"github.com/hanode/hanode/internal/test/tier"
 	"github.com/hanode/hanode/replication/image"
@@ -356,21 +355,6 @@ func TestADivergentSetCopiesAnImageOnlyIfItMayHaveSyncedWrites(t *testing.T) {
 		sets, err := resync.Summaries(a.base + "/back/divergent")
 		if err != nil || len(sets) != 1 || (sets[0].Kept > 0) != forced || (sets[0].Omitted == 0) != forced {
 			t.Errorf("forced = %v: %+v, %v", forced, sets, err)
-		}
-	}
-	first, second := ticket.InTerm(cluster.Epoch(5), 1), ticket.InTerm(cluster.Epoch(6), 2)
-	for name, c := range map[string]struct {
-		mode  string
-		facts cluster.Facts
-		want  bool
-	}{
-		"failover":          {"sync-on-fsync", cluster.Facts{Epoch: first + 1, Forced: first}, false},
-		"async":             {"async", cluster.Facts{Epoch: first + 1}, true},
-		"at the other site": {"sync-on-fsync", cluster.Facts{Epoch: first + 1, Away: true}, true},
-		"back at this site": {"sync-on-fsync", cluster.Facts{Epoch: second}, true},
-	} {
-		if got := mayHaveSyncedWrites(&cluster.VolumeSpec{Mode: c.mode}, &c.facts, first); got != c.want {
-			t.Errorf("%s: %v", name, got)
 		}
 	}
 }

@@ -134,7 +134,7 @@ func (w *works) Status() Status {
 		BehindMs: st.Behind.Milliseconds(), HeldBackMs: st.HeldBack.Milliseconds()}
 	out.Promotable, out.Preserved, out.Unverified, out.RollbackSteps = st.Promotable, st.Preserved, st.Unverified, st.RollbackSteps
 	out.Patch, out.RewindSteps = w.holdsPatch(), w.promotion.steps.Load()
-	out.Remounted = w.remounted.Load()
+	out.Remounted, out.Distrusted = w.remounted.Load(), st.Distrusted
 	if st.NoSpace {
 		out.RepairWaits = w.room()
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
+	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/image"
 	"github.com/hanode/hanode/replication/memory"
 )
@@ -30,6 +31,10 @@ type Start struct {
 	Feed      string               `json:"feed,omitempty"`     // socket on which the recorder reads the journal and the trees
 	Recorder  string               `json:"recorder,omitempty"` // socket of the recorder, on which nothing listens unless this node keeps an archive
 
+	Receipt   string   `json:"receipt,omitempty"`   // file for the loss.Receipt, outside the backing directories
+	Recreated bool     `json:"recreated,omitempty"` // the service has been without volumes, or was restored, since this node last opened the replica
+	Latest    []string `json:"latest,omitempty"`    // volumes that were removed from the service while this node was active
+
 	CachedWriters bool          `json:"cached_writers,omitempty"` // for tests, see volume.Config
 	Checkpoint    time.Duration `json:"checkpoint,omitempty"`     // for tests, see stream.Config
 	BulkScale     int           `json:"bulk_scale,omitempty"`     // for tests: divides the sizes of journal.Bulk
@@ -52,8 +57,9 @@ type Ready struct {
 	Warnings     []string         `json:"warnings,omitempty"`
 	Made         bool             `json:"made"` // the backing directories are new
 	TookMs       int64            `json:"took_ms"`
-	Patch        bool             `json:"patch,omitempty"`     // see Status
-	Remounted    bool             `json:"remounted,omitempty"` // see Status
+	Patch        bool             `json:"patch,omitempty"`      // see Status
+	Remounted    bool             `json:"remounted,omitempty"`  // see Status
+	Distrusted   string           `json:"distrusted,omitempty"` // see Status
 }
 
 // Led is the answer to Lead.
@@ -156,6 +162,7 @@ type Status struct {
 	Preserved     *cluster.Position `json:"preserved,omitempty"`      // the last consistent state, to which a promotion would roll back
 	RepairWaits   string            `json:"repair_waits,omitempty"`   // the repair has no space to preserve that state, and how much is free
 	Remounted     bool              `json:"remounted,omitempty"`      // it has lost its page cache in this boot, and was neither resynced nor promoted since
+	Distrusted    string            `json:"distrusted,omitempty"`     // why only force can promote it
 	Unverified    bool              `json:"unverified,omitempty"`     // all content has to be compared before it follows
 	RollbackSteps uint64            `json:"rollback_steps,omitempty"` // grows while a promotion rolls back
 
@@ -171,6 +178,8 @@ type Aside struct {
 	Bytes      int64            `json:"bytes"`             // of files that were kept
 	SpanMs     int64            `json:"span_ms,omitempty"` // from the first operation to the last
 	Lost       uint64           `json:"lost,omitempty"`    // earlier operations that the journal no longer had
+
+	Excludes replication.Guarantee `json:"excludes,omitempty"` // the class of writes of which it is proven to contain none
 }
 
 // Order is an operator's order on a volume.

@@ -205,13 +205,12 @@ func (l *activeLog) turnLocked(epoch cluster.Epoch, gen cluster.Generation) {
 	}
 	l.turning = true
 	l.epoch, l.gen = epoch, gen
-	id := newTurnID()
-	l.markLocked(id)
-	first := l.last
+	turn := l.cfg.newTurn(cluster.Position{Epoch: epoch, Gen: gen, Seq: l.last + 1})
+	l.markLocked(turn)
 	l.chores.Add(func() {
 		if l.disk.store(func(st *journal.State) {
 			st.Epoch, st.Gen = epoch, gen
-			st.History = st.History.Begin(cluster.Position{Epoch: epoch, Gen: gen, Seq: first}, id)
+			st.History = st.History.Append(turn)
 		}) != nil {
 			return
 		}
@@ -227,8 +226,8 @@ func (l *activeLog) turnLocked(epoch cluster.Epoch, gen cluster.Generation) {
 }
 
 // markLocked appends the record that begins an epoch or generation.
-func (l *activeLog) markLocked(id replication.TurnID) {
-	seq, err := l.appendLocked(replication.MarkOf(id))
+func (l *activeLog) markLocked(turn replication.Turn) {
+	seq, err := l.appendLocked(turn.Mark())
 	if err == nil {
 		l.applied.done(seq)
 	}

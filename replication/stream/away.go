@@ -75,15 +75,11 @@ func (s *Stream) asGuest(h *hello) bool {
 	return true
 }
 
-// mayJoinSites decides from the two hellos whether a replica is held (hold.go), and keeps the reason
-// for the status. A held replica refuses its source later, in followSource.
-func (s *Stream) mayJoinSites(mine, peer *hello, toHost bool) bool {
+// maySendTo reports whether the active node may change a replica. One at another site may be held (hold.go), and the reason is kept for the status.
+func (s *Stream) maySendTo(mine, peer *hello) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch m := peer.Run.Member; {
-	case peer.Leads && !mine.Leads:
-		s.copy.judgeSourceLocked(mine, peer, toHost)
-	case mine.Leads && s.active.Facts().Remote(m):
+	if m := peer.Run.Member; s.active.Facts().Remote(m) {
 		if why := whyApart(mine, peer); why != "" {
 			s.followers.refused[m] = resting{why: why}
 			return false

@@ -24,6 +24,7 @@ import (
 	"github.com/hanode/hanode/replication/insync"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
+	"github.com/hanode/hanode/replication/loss"
 	"github.com/hanode/hanode/replication/resync"
 	"github.com/hanode/hanode/replication/tree"
 )
@@ -103,7 +104,7 @@ func childMain(dir string) error {
 		Volumes: []Volume{{"v", mode, t}}, Now: boottime, Checkpoint: 150 * time.Millisecond, Dirty: os.Getenv(childEnv+"_DIRTY") != "",
 		Store:    func(x journal.State) error { return journal.StoreState(disk.OS{}, dir, x) },
 		Resync:   &resync.Volumes{Trees: []*tree.Tree{t}},
-		SetAside: func(from, to uint64) error { c.say("aside %d %d", from, to); return nil },
+		SetAside: func(t loss.Tail) error { c.say("aside %d %d", t.From, t.To); return nil },
 		Events: Events{
 			CaughtUp:    func(r insync.Run, e cluster.Epoch, g cluster.Generation) { c.say("caughtup %d %d %d", r.Member, e, g) },
 			WantDegrade: func(m cluster.MemberNo, why string) { c.say("degrade %d", m) },

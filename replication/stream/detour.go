@@ -74,12 +74,12 @@ func (s *standbyCopy) offerLocked(h *hello, to cluster.MemberNo, toHost bool) {
 }
 
 // followRelay follows a neighbour, whose frames are judged as those of the other site's active.
-func (s *standbyCopy) followRelay(ctx context.Context, w *wire, described replicaState, peer *hello) error {
+func (s *standbyCopy) followRelay(ctx context.Context, w *wire, mine, peer *hello) error {
 	s.mu.Lock()
 	away := s.away
 	s.mu.Unlock()
 	if away == nil {
 		return errOtherSite
 	}
-	return s.followSource(ctx, w, described, &hello{Cluster: away.Cluster, Run: away.Facts.Holder}, peer.Run.Member)
+	return s.followSource(ctx, w, mine, &hello{Cluster: away.Cluster, Run: away.Facts.Holder}, peer.Run.Member)
 }

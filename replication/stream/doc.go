@@ -53,6 +53,7 @@ import (
 	"github.com/hanode/hanode/replication/insync"
 	"github.com/hanode/hanode/replication/intent"
 	"github.com/hanode/hanode/replication/journal"
+	"github.com/hanode/hanode/replication/loss"
 	"github.com/hanode/hanode/replication/tree"
 )
 
@@ -124,7 +125,7 @@ type Config struct {
 	Snapshots        Snapshots                                  // nil: a replica cannot be promoted during a repair
 	Room             func() int64                               // bytes that the journal may keep for another site, beyond its size; nil: none
 	Compare          Comparer                                   // nil: a follower that wants to verify its copy is refused
-	SetAside         func(from, to uint64) error                // keeps the records from..to and what they touch under divergent/, before they go; the journal may begin after from
+	SetAside         func(loss.Tail) error                      // saves these records and the files that they touch as a divergent set; the journal may begin after the first
 	Explain          func(error) string                         // what people are told of an error of this copy, as how much room its disk has; nil: the error
 	MayRewind        func() bool                                // other replicas may get a patch from this one; nil: they cannot
 	Bulk             func() bool                                // no archive reads the journal, so it may discard the data of large writes; nil: it may not
@@ -200,7 +201,7 @@ func (c *Config) check() error {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
 	if c.SetAside == nil {
-		c.SetAside = func(from, to uint64) error {
+		c.SetAside = func(loss.Tail) error {
 			return errors.New("cannot save divergent writes: no location is configured for them")
 		}
 	}

@@ -28,7 +28,7 @@ type source struct {
 	max   int              // the newest version of the stream that it speaks
 	mode  insync.Mode      // the strictest of its volumes: this copy's may be the ones of the next grant already
 
-	described replicaState // this replica's hello, on which the source's plan is based
+	basis insync.Basis // of this replica's hello, on which the source's plan is based
 
 	// With copyRun.mu held.
 	begun   bool
@@ -83,44 +83,19 @@ type errRefused struct {
 
 func (e errRefused) Error() string { return e.why }
 
-func (s *standbyCopy) stateLocked() replicaState {
-	return replicaState{s.sessions, s.cfg.Journal.Last(), s.dirty || s.disk.state.Inconsistent || s.tries.GivenUp()}
-}
-
 // followSource is a session of the standby.
-func (s *standbyCopy) followSource(ctx context.Context, w *wire, described replicaState, peer *hello, relay cluster.MemberNo) error {
-	src := &source{wire: w, described: described, run: peer.Run, relay: relay, max: peer.Max, mode: peer.Mode, sourceWalks: sourceWalks{again: make(chan start, 1)}, turn: make(chan struct{}, 1), buf: make([]byte, 64<<10), hungUp: make(chan struct{})}
-	s.mu.Lock()
-	if old := s.source; old != nil {
-		old.conn.Close() // the source has made a new connection: the old one is dead
-		old.over = true
-		s.news.Broadcast()
+func (s *standbyCopy) followSource(ctx context.Context, w *wire, mine, peer *hello, relay cluster.MemberNo) error {
+	src := &source{wire: w, basis: mine.basis, run: peer.Run, relay: relay, max: peer.Max, mode: peer.Mode, sourceWalks: sourceWalks{again: make(chan start, 1)}, turn: make(chan struct{}, 1), buf: make([]byte, 64<<10), hungUp: make(chan struct{})}
+	switch err := s.admit(src, mine, peer).(type) {
+	case nil:
+	case errResting:
+		return s.refuseFor(ctx, w, err.rest, err.why)
+	case refusal:
+		w.refuse(err)
+		return err
+	default:
+		return err
 	}
-	for s.source != nil && s.failed == nil && !s.promoted {
-		s.news.Wait()
-	}
-	if rest, why := s.restForLocked(); rest > 0 && s.failed == nil && !s.promoted {
-		s.mu.Unlock()
-		return s.refuseFor(ctx, w, rest, why)
-	}
-	if s.failed != nil || s.promoted {
-		why := s.failed
-		epoch := s.standby.Epoch()
-		s.mu.Unlock()
-		w.refuse(refusal{Epoch: epoch, Why: fmt.Sprintf("this replica cannot accept data at the moment: %v", why), Later: true})
-		return errDeposed
-	}
-	if peer.Cluster != s.followedClusterLocked() {
-		s.mu.Unlock()
-		w.refuse(refusal{Why: errOtherSite.Error(), Later: true})
-		return errOtherSite
-	}
-	s.source = src
-	if s.guestLocked() {
-		src.mode, src.line = insync.Async, s.lineLocked(Host) // nobody waits for this copy
-	}
-	src.full = s.dirty || s.disk.state.Inconsistent || s.tries.Distrusted()
-	s.mu.Unlock()
 
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -263,7 +238,7 @@ func (s *standbyCopy) begin(ctx context.Context, src *source, h head, st start, 
 	})
 	s.mu.Lock()
 	last, inconsistent := s.cfg.Journal.Last(), s.disk.state.Inconsistent || s.tries.GivenUp()
-	began, changed := s.cfg.Now(), s.stateLocked() != src.described
+	began, valid := s.cfg.Now(), src.basis.Allows(st.Plan, s.basisLocked())
 	src.ownOrigin, src.firstCopy = s.disk.state.Origin, len(s.disk.state.History) == 0
 	src.start = st
 	src.full = src.full || s.uncleanAfterLocked(st.shared(), st.UncleanAt)
@@ -274,8 +249,8 @@ func (s *standbyCopy) begin(ctx context.Context, src *source, h head, st start, 
 	if st.Plan != insync.PlanResync && inconsistent || st.Plan == insync.PlanTail && st.Fork.Seq != last.Seq || st.Plan == insync.PlanRewind && st.Fork.Seq > last.Seq {
 		return fmt.Errorf("%w: plan %v at operation %d does not fit a replica whose last operation is %d", errFrame, st.Plan, st.Fork.Seq, last.Seq)
 	}
-	if changed && st.Plan != insync.PlanTail { // another session came in between, and a resync would discard a replica that may be in sync by now
-		return errors.New("the source's plan is outdated, because this replica has changed since the connection was made")
+	if !valid {
+		return errOutdatedPlan
 	}
 	if err := s.checkSharedRecord(h.epoch, &st); err != nil {
 		return err
@@ -294,7 +269,7 @@ func (s *standbyCopy) begin(ctx context.Context, src *source, h head, st start, 
 	switch st.Plan {
 	case insync.PlanTail:
 	case insync.PlanRewind:
-		err = s.rewind(st.Fork.Seq, last.Seq)
+		err = s.rewind(st.Fork.Seq)
 	case insync.PlanResync:
 		if st.Undo {
 			err = s.beginUndo(ctx, src, h.epoch, st, last.Seq)

@@ -1,16 +1,32 @@
 package stream
 
 import (
+	"errors"
 	"fmt"
+	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/insync"
 	"github.com/hanode/hanode/replication/loss"
 )
 
-// A replica that has diverged from its source saves its own operations as a divergent set, and then
-// follows. If the set cannot keep them all, the replica is held instead: it refuses the source, stays
-// unchanged, and can still be promoted. Only an operator releases it (journal.State.Discard).
+// This file connects a replica to the data gate of package loss (D23). A replica that has diverged from its source saves its own
+// operations as a divergent set, and then follows. If the set cannot keep them all, the replica is held instead: it refuses the source,
+// stays unchanged, and can still be promoted. An operator releases it with journal.State.Discard.
+
+// ErrSetTooLarge is an error of Config.SetAside for files that may not be omitted and do not fit.
+var ErrSetTooLarge = errors.New("the files that it has changed do not fit into a divergent set")
+
+// spaceRetry is how long a replica stays held for ErrSetTooLarge before it measures again.
+const spaceRetry = time.Minute
+
+// lateHold remembers a reason for a hold that a hello does not show.
+type lateHold struct {
+	epoch cluster.Epoch // of the source
+	why   string
+	until cluster.Instant // 0: for as long as that epoch lasts
+}
 
 // asReplica describes the sender of a hello to the loss rule.
 func (h *hello) asReplica(name string) loss.Replica {
@@ -35,91 +51,106 @@ func whyApart(active, guest *hello) string {
 }
 
 func held(because string) string {
+	if because == "" {
+		return ""
+	}
 	return "the replica is kept unchanged because " + because
 }
 
 // discardsLocked reports whether an operator has given up the data that this replica has now.
-func (s *standbyCopy) discardsLocked() bool {
-	d := s.disk.state.Discard
-	if p := s.disk.state.Preserved; p != nil {
-		return d != nil && *d == p.Pos
-	}
-	return d != nil && *d == s.cfg.Journal.Last()
-}
+func (s *standbyCopy) discardsLocked() bool { return s.disk.state.Discards(s.cfg.Journal.Last()) }
 
-// ownReplicaLocked describes this replica to the loss rule.
-func (s *standbyCopy) ownReplicaLocked() loss.Replica {
-	if p := s.disk.state.Preserved; p != nil { // the journal is the source's, so none of this could be saved
-		r := (&hello{Origin: p.Origin, History: p.History.Cut(p.Shared), Last: p.Shared}).asReplica("replica")
-		r.JournalFrom = p.Shared + 1
-		return r
+// atStakeLocked describes what this replica would lose by following a source.
+func (s *standbyCopy) atStakeLocked() loss.Replica {
+	r := s.disk.state.Describe(s.cfg.Journal.First(), s.cfg.Journal.Last())
+	if p := s.disk.state.Preserved; p != nil { // the rest was saved or discarded when the repair began
+		r.History, r.Position, r.JournalFrom, r.HasData = p.History.Cut(p.Shared), p.History.Last(p.Shared), p.Shared+1, p.Shared > 0
 	}
-	last := s.cfg.Journal.Last().Seq
-	r := (&hello{Origin: s.disk.state.Origin, History: s.disk.state.History.Cut(last), Last: last}).asReplica("replica")
-	r.JournalFrom = s.cfg.Journal.First()
+	r.Node, r.NoHistory = "replica", false
 	return r
 }
 
-// whyHeldLocked is why following a source would destroy data; "": it would not.
-func (s *standbyCopy) whyHeldLocked(source loss.Replica, forced cluster.Epoch) string {
-	if s.disk.state.Inconsistent && s.disk.state.Preserved == nil || s.discardsLocked() {
-		return ""
+// followedFactsLocked returns what the log of the site that has the service says.
+func (s *standbyCopy) followedFactsLocked() *insync.Facts {
+	if s.away != nil {
+		return &s.away.Facts
 	}
-	a := loss.Follow(s.cfg.Service, s.ownReplicaLocked(), source, forced)
-	switch {
-	case a.Safe():
-		return ""
-	case len(a.Losses) == 0 || a.Losses[0].From <= 1:
-		return held("it shares no history with the active node")
-	}
-	return held(fmt.Sprintf("it has %d operations that the active node does not have, and they cannot be saved as a divergent set because some are no longer in its journal", a.Operations))
+	return s.active.Facts()
 }
 
-// judgeSourceLocked decides whether this replica follows the active that has sent a hello.
-func (s *standbyCopy) judgeSourceLocked(mine, source *hello, toHost bool) {
-	facts := s.active.Facts()
-	if s.away != nil {
-		facts = &s.away.Facts
-	}
+// deposedLocked reports whether a hello comes from a tenure that has ended.
+func (s *standbyCopy) deposedLocked(source *hello) bool {
+	return source.Epoch < s.disk.state.Epoch || s.followedFactsLocked().Tenure().Place(source.Epoch) == cluster.Before
+}
+
+// judgeSourceLocked asks the gate whether this replica may follow an active node. No other session is running, so the answer stays
+// valid for the session that follows.
+func (s *standbyCopy) judgeSourceLocked(source *hello) {
+	facts := s.followedFactsLocked()
 	forced := facts.Forced
-	if facts.Epoch < source.Epoch { // the log has not told yet how that epoch began
+	if facts.Epoch < source.Epoch { // the log does not show yet how that epoch began
 		forced = source.Epoch
 	}
-	why := ""
-	if toHost {
-		why = whyApart(source, mine)
+	s.judged = source.asReplica("active")
+	why := held(loss.WhyHeld(s.atStakeLocked(), s.judged, forced))
+	if h := s.lateHold; why == "" && h.epoch == source.Epoch && (h.until == 0 || s.cfg.Now() < h.until) {
+		why = h.why
 	}
-	deposed := source.Epoch < s.disk.state.Epoch || facts.Tenure().Place(source.Epoch) == cluster.Before // it is refused, and learns the later epoch
-	if why == "" && !deposed {
-		why = s.whyHeldLocked(source.asReplica("active"), forced)
-	}
-	if why == "" && !deposed {
-		why = s.whyAdoptedHeldLocked(mine, source)
-	}
-	if why == "" && s.repeated.epoch == source.Epoch {
-		why = s.repeated.why
-	}
+	s.holdLocked(why)
+}
+
+// holdLocked holds the replica, or ends the hold if why is empty.
+func (s *standbyCopy) holdLocked(why string) {
 	if why != "" && s.apart == "" {
 		s.cfg.Log.Warn("replication to this replica is suspended", "why", why)
 	}
 	s.apart = why
 }
 
-// keepingAll wraps Config.SetAside. A checkpoint may have shortened the journal since the hello, so
-// the rule is asked again just before the operations go.
-func (s *standbyCopy) keepingAll(setAside func(from, to uint64) error) func(from, to uint64) error {
-	return func(from, to uint64) error {
-		s.disk.checkpointing.Lock()
-		defer s.disk.checkpointing.Unlock()
-		s.mu.Lock()
-		why := ""
-		if own := s.ownReplicaLocked(); from < own.JournalFrom {
-			why = s.whyHeldLocked((&hello{Origin: own.Origin, History: own.History.Cut(from - 1), Last: from - 1}).asReplica("active"), 0)
-		}
-		s.mu.Unlock()
-		if why != "" {
-			return errRefused{why, true}
-		}
-		return setAside(from, to)
+// saveTail saves the records from a sequence on as a divergent set. A checkpoint may have shortened the journal since the session
+// began, so the gate is asked again.
+func (s *standbyCopy) saveTail(from uint64) error {
+	s.disk.checkpointing.Lock()
+	defer s.disk.checkpointing.Unlock()
+	s.mu.Lock()
+	own, source, why := s.atStakeLocked(), s.judged, ""
+	if from < own.JournalFrom {
+		why = held(loss.WhyHeld(own, (&hello{Origin: own.Origin, History: own.History.Cut(from - 1), Last: from - 1}).asReplica("active"), 0))
 	}
+	// During a repair, the journal has the records of an earlier source.
+	last := s.cfg.Journal.Last()
+	own.History, own.Position, own.Origin, own.HasData = s.disk.state.History.Cut(last.Seq), last, s.disk.state.Origin, true
+	tail := loss.TailOf(own, source, from, s.disk.state.Changes.Epoch())
+	tail.Discarded = tail.Discarded || !own.Consistent // files in repair are no state that a program has written
+	s.mu.Unlock()
+	if why != "" {
+		return errRefused{why, true}
+	}
+	switch err := s.cfg.SetAside(tail); {
+	case errors.Is(err, ErrSetTooLarge):
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.holdLocked(held(err.Error()))
+		s.lateHold = lateHold{source.Position.Epoch, s.apart, s.cfg.Now().Add(spaceRetry)}
+		return errRefused{s.apart, true}
+	case err != nil:
+		return fmt.Errorf("cannot save divergent operations %d to %d: %w", tail.From, tail.To, err)
+	}
+	return nil
+}
+
+// inheritedLocked asks the gate whether this replica may be promoted, and what it then has of earlier tenures.
+func (s *standbyCopy) inheritedLocked() (replication.Guarantee, error) {
+	facts, st, last := s.active.Facts(), &s.disk.state, s.cfg.Journal.Last()
+	return loss.Promote(loss.Candidate{Grant: facts.Grant, Forced: facts.Forced, Last: last.Epoch, Recreated: st.Recreated,
+		CacheLost: s.dirty || st.UncleanAt > last.Seq, Distrusted: st.Distrusted})
+}
+
+// newTurn returns a turn that begins at a position, with the promise of this volume server's modes.
+func (c *Config) newTurn(at cluster.Position) replication.Turn {
+	var modes []insync.Mode
+	for _, v := range c.Volumes {
+		modes = append(modes, v.Mode)
+	}
+	return replication.Turn{Epoch: at.Epoch, Gen: at.Gen, First: at.Seq, ID: newTurnID(), Promise: insync.PromiseOf(modes)}
 }

@@ -111,7 +111,7 @@ func TestAStandbyThatIsOnlyFarBehindFollowsAutomatically(t *testing.T) {
 
 func TestATailIsNotSavedInPartWhenTheJournalHasShrunkSinceTheHello(t *testing.T) {
 	_, a, b := writeAlone(t, true)
-	if err := a.s.cfg.SetAside(b.s.Last()+1, a.s.Last()); err == nil || len(a.aside) > 0 {
+	if err := a.s.copy.saveTail(b.s.Last() + 1); err == nil || len(a.aside) > 0 {
 		t.Errorf("a partial set was made: %v, %v", a.aside, err)
 	}
 }

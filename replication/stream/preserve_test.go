@@ -6,6 +6,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/journal"
+	"github.com/hanode/hanode/replication/loss"
 )
 
 // A repair from an older active, as after "hanode force", would destroy the preserved state.
@@ -15,9 +16,9 @@ func TestAReplicaInRepairIsHeldAgainstAnOlderActive(t *testing.T) {
 		return &hello{Leads: true, Epoch: 2, Gen: 1, Origin: "o", Last: 200, History: first.Add(cluster.Position{Epoch: 2, Gen: 1, Seq: seq})}
 	}
 	p := journal.Preserved{Pos: first.Last(100), Shared: 100, History: first, Origin: "o"}
-	s := &standbyCopy{copyRun: &copyRun{}}
+	s := &standbyCopy{copyRun: &copyRun{cfg: Config{Journal: newGroup(t, 1).nodes[0].j}}}
 	s.disk.state = journal.State{Inconsistent: true, Preserved: &p}
-	held := func(active *hello) bool { return s.whyHeldLocked(active.asReplica("active"), 2) != "" }
+	held := func(active *hello) bool { return loss.WhyHeld(s.atStakeLocked(), active.asReplica("active"), 2) != "" }
 	older := activeFrom(51)
 	if held(activeFrom(150)) || !held(older) {
 		t.Fatal("it must follow an active that has its preserved state, and no other")

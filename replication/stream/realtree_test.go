@@ -18,6 +18,7 @@ import (
 
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/insync"
+	"github.com/hanode/hanode/replication/loss"
 	"github.com/hanode/hanode/replication/resync"
 	"github.com/hanode/hanode/replication/tree"
 )
@@ -45,8 +46,8 @@ func realTree(t *testing.T, n *node) *tree.Tree {
 	n.tweak = func(c *Config) {
 		c.Volumes = []Volume{{"v1", insync.Sync, tr}}
 		c.Resync = r
-		c.SetAside = func(from, to uint64) error {
-			_, err := resync.SetAside(context.Background(), resync.AsideOptions{Dir: filepath.Join(dir, "divergent"), Journal: c.Journal, From: from, To: to,
+		c.SetAside = func(tail loss.Tail) error {
+			_, err := resync.SetAside(context.Background(), resync.AsideOptions{Dir: filepath.Join(dir, "divergent"), Journal: c.Journal, From: tail.From, To: tail.To,
 				Trees: r.Trees, Names: []string{"v1"}, Now: time.Now(), Why: "the other node was granted the service"})
 			return err
 		}

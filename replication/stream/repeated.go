@@ -25,12 +25,6 @@ func newTurnID() replication.TurnID {
 	return replication.TurnID(max(1, binary.LittleEndian.Uint32(b[:])))
 }
 
-// repeatedTurn remembers a mismatch, so that the replica is held from the next hello on.
-type repeatedTurn struct {
-	epoch cluster.Epoch // of the source
-	why   string
-}
-
 // shared is the last sequence that the source takes for common to both replicas.
 func (st *start) shared() uint64 {
 	if st.Plan == insync.PlanResync {
@@ -64,8 +58,7 @@ func (s *standbyCopy) checkSharedRecord(epoch cluster.Epoch, st *start) error {
 	if own == 0 || own == st.SharedSum || s.disk.state.Inconsistent || s.discardsLocked() {
 		return nil
 	}
-	s.apart = held("its writes differ from the active node's at the same positions, which can happen after a site is restored from a snapshot")
-	s.repeated = repeatedTurn{epoch, s.apart}
-	s.cfg.Log.Warn("replication to this replica is suspended", "why", s.apart)
+	s.holdLocked(held("its writes differ from the active node's at the same positions, which can happen after a site is restored from a snapshot"))
+	s.lateHold = lateHold{epoch: epoch, why: s.apart}
 	return errRefused{s.apart, true}
 }

@@ -21,7 +21,7 @@ func (s *standbyCopy) pauseApplier() {
 }
 
 // rewind takes back what nobody else has and what was not applied.
-func (s *standbyCopy) rewind(fork, last uint64) error {
+func (s *standbyCopy) rewind(fork uint64) error {
 	s.pauseApplier()
 	s.mu.Lock()
 	may := s.trees.touched
@@ -30,8 +30,8 @@ func (s *standbyCopy) rewind(fork, last uint64) error {
 	if may > fork {
 		return errRefused{fmt.Sprintf("this replica needs a resync because operations up to %d may have been applied", may), true}
 	}
-	if err := s.cfg.SetAside(fork+1, last); err != nil {
-		return fmt.Errorf("cannot save divergent operations %d to %d: %w", fork+1, last, err)
+	if err := s.saveTail(fork + 1); err != nil {
+		return err
 	}
 	if err := s.disk.cutJournal(fork); err != nil {
 		if !s.noteNoRoom(err) {
@@ -67,9 +67,9 @@ func (s *standbyCopy) beginResync(ctx context.Context, src *source, st start, la
 		if st.Common > 0 {
 			from = st.Common + 1 // the set says how many of them the journal no longer has
 		}
-		if err := s.cfg.SetAside(from, last); err != nil {
+		if err := s.saveTail(from); err != nil {
 			s.abandonRepair()
-			return fmt.Errorf("cannot save divergent operations %d to %d: %w", from, last, err)
+			return err
 		}
 	}
 	return s.restartAt(st, preserved, func() error { return s.disk.resetJournal(st.Fork) })
@@ -169,6 +169,7 @@ func (s *standbyCopy) consistent(src *source, at uint64) error {
 	}
 	if err := s.disk.store(func(x *journal.State) {
 		x.Inconsistent, x.Why, x.Preserved, x.Changes, x.Suspect = false, "", nil, nil, false
+		x.Adopted, x.Distrusted, x.Discard = nil, "", nil
 		if src.undo == nil && (src.full || src.firstCopy) {
 			x.ExactFrom, x.UncleanAt = src.start.ExactFrom, src.start.UncleanAt
 		}

@@ -81,7 +81,7 @@ func (s *Stream) session(ctx context.Context, from cluster.MemberNo, conn net.Co
 		w.refuse(refusal{Why: err.Error()})
 		return err
 	}
-	if !s.mayJoinSites(&mine, &peer, toHost) {
+	if mine.Leads && !s.maySendTo(&mine, &peer) {
 		return errRests
 	}
 	w.peerUnpacks = peer.Max >= protoPacked
@@ -98,9 +98,9 @@ func (s *Stream) session(ctx context.Context, from cluster.MemberNo, conn net.Co
 	case mine.Leads:
 		return s.followers.serve(ctx, w, &peer)
 	case peer.Leads:
-		return s.copy.followSource(ctx, w, mine.described, &peer, 0)
+		return s.copy.followSource(ctx, w, &mine, &peer, 0)
 	case mine.AsksRelay && !peer.AsksRelay:
-		return s.copy.followRelay(ctx, w, mine.described, &peer)
+		return s.copy.followRelay(ctx, w, &mine, &peer)
 	case peer.AsksRelay && !mine.AsksRelay && !toHost:
 		return s.copy.relayTo(ctx, w, &peer)
 	}
@@ -112,14 +112,14 @@ func (s *Stream) hello(to cluster.MemberNo, toHost bool) hello {
 	oldest := s.cfg.minVersion()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	state := s.copy.stateLocked()
+	state := s.copy.basisLocked()
 	h := hello{Min: oldest, Max: protoMax, Cluster: s.cfg.Cluster, Service: s.cfg.Service, Volumes: s.cfg.volumeNames(), Run: s.cfg.Self, Leads: s.active.Leads(),
-		Epoch: s.copy.standby.Epoch(), Gen: s.active.Facts().Gen, History: s.disk.state.History, Applied: s.copy.trees.touched, Dirty: state.dirty, Mode: s.cfg.strictest(),
+		Epoch: s.copy.standby.Epoch(), Gen: s.active.Facts().Gen, History: s.disk.state.History, Applied: s.copy.trees.touched, Dirty: state.Dirty, Mode: s.cfg.strictest(),
 		Origin: s.disk.state.Origin, Changed: s.disk.state.Changes.Epoch()}
 	if h.Leads {
 		h.Epoch, h.Gen, h.Last = s.log.epoch, s.log.gen, s.log.last
 	} else {
-		h.Last, h.described = state.last.Seq, state
+		h.Last, h.basis = state.Last.Seq, state
 		h.History = h.History.Cut(h.Last)
 		s.copy.offerLocked(&h, to, toHost)
 	}

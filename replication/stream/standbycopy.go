@@ -9,6 +9,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication/insync"
+	"github.com/hanode/hanode/replication/loss"
 )
 
 // standbyCopy is this copy while another node leads: it accepts the source's records into the
@@ -25,7 +26,8 @@ type standbyCopy struct {
 	standby  *insync.Standby // decides what may be accepted
 	promoted bool            // a promotion has begun
 	source   *source
-	sessions uint64 // how many have begun
+	waiting  *source // for the end of that session
+	sessions uint64  // how many have begun
 	trees    treeProgress
 	dirty    bool // the trees may hold more than the journal says
 	tries    insync.Tries
@@ -35,7 +37,8 @@ type standbyCopy struct {
 	calls    dialing       // of the other site
 	detour   detour
 	apart    string // why it does not follow the active: see hold.go
-	repeated repeatedTurn
+	lateHold lateHold
+	judged   loss.Replica // the active node about which the gate was asked last
 	undoing  *undoing
 
 	preserving    preservation
@@ -70,7 +73,6 @@ func newStandbyCopy(run *copyRun, last uint64) *standbyCopy {
 	s.trees = treeProgress{applied: run.cfg.Journal.Applied(), touched: last, settleAt: last, paused: run.disk.state.Inconsistent, speed: unknownSpeed, missing: map[missingID]int{}}
 	s.news.L, s.toApply.L = &run.mu, &run.mu
 	s.reach.At = run.cfg.Complete
-	run.cfg.SetAside = s.keepingAll(run.cfg.SetAside)
 	return s
 }
 

@@ -43,6 +43,7 @@ type Status struct {
 	Apart        string           `json:"apart,omitempty"` // why this copy does not follow the other site
 	Reach        *Reach           `json:"reach,omitempty"` // of a copy at another site: how old it is
 
+	Distrusted    string            `json:"distrusted,omitempty"` // journal.State.Distrusted
 	Promotable    bool              `json:"promotable"`
 	Preserved     *cluster.Position `json:"preserved,omitempty"`      // during a repair: where a promotion would begin
 	NoSpace       bool              `json:"no_space,omitempty"`       // the repair waits for space, in order to stay promotable
@@ -82,7 +83,7 @@ func (s *Stream) Status() Status {
 	}
 	if !st.Leads {
 		st.NoSpace, st.Unverified = s.copy.preserving.noSpace && !s.copy.mayGiveUpLocked(), s.copy.dirty
-		st.Apart = s.copy.apart
+		st.Apart, st.Distrusted = s.copy.apart, s.disk.state.Distrusted
 		st.Behind, st.HeldBack, st.Reach = s.copy.behindLocked(), s.copy.heldBack, s.copy.reachLocked()
 		return st
 	}

@@ -22,6 +22,10 @@ func (s *Stream) Lead(ctx context.Context, epoch cluster.Epoch) (cluster.Positio
 		s.mu.Unlock()
 		return cluster.Position{}, errors.Join(err, s.failed)
 	}
+	if _, err := s.copy.inheritedLocked(); err != nil {
+		s.mu.Unlock()
+		return cluster.Position{}, fmt.Errorf("%w: %w", err, insync.ErrLed)
+	}
 	s.copy.endFollowingLocked()
 	s.mu.Unlock()
 	err := s.copy.rollBackForPromotion(ctx)
@@ -54,20 +58,25 @@ func (s *Stream) ready(epoch cluster.Epoch) error {
 	if s.followers.exactBefore = 0; s.disk.state.Suspect {
 		s.followers.exactBefore = s.disk.state.ExactFrom
 	}
+	inherited, err := s.copy.inheritedLocked()
 	s.mu.Unlock()
+	if err != nil {
+		return err
+	}
 	base := replication.FirstID(max(top, next), epoch)
 	for _, v := range s.cfg.Volumes {
 		v.Tree.SetIDBase(base)
 	}
-	id := newTurnID()
-	err := s.disk.store(func(st *journal.State) {
+	turn := s.cfg.newTurn(cluster.Position{Epoch: epoch, Gen: gen, Seq: last + 1})
+	turn.Inherited = inherited
+	err = s.disk.store(func(st *journal.State) {
 		st.Epoch, st.Gen, st.NextID, st.Clean = epoch, gen, base, false
 		if dirty || st.UncleanAt > last { // a rollback can leave it beyond the journal
 			st.UncleanAt = last + 1
 		}
 		st.ExactFrom, st.Suspect = exactFromAtPromotion(st, dirty, last+1), false
 		st.Origin = cmp.Or(st.Origin, rand.Text())
-		st.History = st.History.Begin(cluster.Position{Epoch: epoch, Gen: gen, Seq: last + 1}, id)
+		st.History, st.Distrusted, st.Discard = st.History.Append(turn), "", nil
 	})
 	if err != nil {
 		return err
@@ -84,7 +93,7 @@ func (s *Stream) ready(epoch cluster.Epoch) error {
 	s.followers.beginLocked(last)
 	s.active.Durable(s.cfg.Journal.Durable())
 	s.performLocked(s.active.Lead(last))
-	s.log.markLocked(id)
+	s.log.markLocked(turn)
 	if f.Epoch != epoch || f.Gen != gen { // it went on while the state was stored
 		s.log.turnLocked(f.Epoch, f.Gen)
 	}

@@ -2,7 +2,6 @@ package stream
 
 import (
 	"context"
-	"fmt"
 	"io"
 
 	"github.com/hanode/hanode/cluster"
@@ -89,9 +88,9 @@ func (s *standbyCopy) beginUndo(ctx context.Context, src *source, epoch cluster.
 	}
 	s.pauseApplier()
 	if !empty {
-		if err := s.cfg.SetAside(fork+1, last); err != nil {
+		if err := s.saveTail(fork + 1); err != nil {
 			s.abandonRepair()
-			return fmt.Errorf("cannot save divergent operations %d to %d: %w", fork+1, last, err)
+			return err
 		}
 	}
 	if err := s.restartAt(st, preserved, func() error { return s.disk.cutJournal(fork) }); err != nil {

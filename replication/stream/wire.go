@@ -166,14 +166,7 @@ type hello struct {
 	AsksRelay bool          `json:"asks_relay,omitempty"` // it was sent to this neighbour
 	Discards  bool          `json:"discards,omitempty"`   // an operator has given up its data
 
-	described replicaState // of this node's own hello; not sent
-}
-
-// replicaState shows whether a session has changed a replica. One that is already running can change last and dirty.
-type replicaState struct {
-	sessions uint64 // that have begun
-	last     cluster.Position
-	dirty    bool
+	basis insync.Basis // of this node's own hello; not sent
 }
 
 // start is how the source goes on.

@@ -26,6 +26,7 @@ import (
 	"github.com/hanode/hanode/replication/insync"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
+	"github.com/hanode/hanode/replication/loss"
 	"github.com/hanode/hanode/replication/tree"
 )
 
@@ -295,7 +296,8 @@ func (n *node) start() {
 	}
 	c := Config{Self: insync.Run{Member: n.no, Inc: 1}, Cluster: "c", Service: "s", AloneDisk: true, Journal: j, State: st,
 		Store: func(x journal.State) error { return journal.StoreState(disk.OS{}, n.dir, x) }, Dirty: n.dirty, Now: boottime, Resync: memResync{n.tree},
-		SetAside: func(a, b uint64) error {
+		SetAside: func(tail loss.Tail) error {
+			a, b := tail.From, tail.To
 			n.mu.Lock()
 			n.aside = append(n.aside, [2]uint64{a, b})
 			n.mu.Unlock()

@@ -56,8 +56,9 @@ type Copy struct {
 	held   bool // its copy is being deleted: no server is to begin
 	far    farSide
 
-	remounted bool          // see server.Status
-	openedIn  cluster.Epoch // the latest Grant when the server opened its replica
+	remounted  bool          // see server.Status
+	distrusted string        // see server.Status
+	openedIn   cluster.Epoch // the latest Grant when the server opened its replica
 }
 
 // dialled is a connection that is being made.
@@ -278,7 +279,8 @@ func (v *Copy) launch(ctx context.Context) (*server.Server, error) {
 		PKI: v.Dir.Path, Boot: bootID(), AloneDisk: terms.AloneAck != "memory", Volumes: terms.Volumes, Facts: wire}
 	start.Feed, start.Recorder = feedSocket(v.Dir, v.Service), Recorder(v.Dir, v.Service).Socket
 	start.Found = k.Files == 0 || f.Away && k.Files != f.Files // the history of an earlier service here may look like the other site's
-	start.Adopted = k.AdoptedNames()
+	start.Adopted, start.Latest = k.AdoptedNames(), k.LatestNames()
+	start.Receipt, start.Recreated = v.receiptFile(), k.Files != f.Files
 	start.Make = k.Makes(start.Volumes, f.Files, f.InSync.Has(f.Self.Member))
 	if start.Memory, err = v.memory(&k); err != nil {
 		return nil, err
@@ -318,7 +320,7 @@ func (v *Copy) launch(ctx context.Context) (*server.Server, error) {
 	}
 	v.mu.Lock()
 	v.server, v.why, v.since, v.terms = srv, "", time.Time{}, terms
-	v.last.Patch, v.remounted, v.openedIn = ready.Patch, ready.Remounted, v.facts.Grant
+	v.last.Patch, v.remounted, v.distrusted, v.openedIn = ready.Patch, ready.Remounted, ready.Distrusted, v.facts.Grant
 	v.noteRewind()
 	srv.SetFacts(v.wireFacts())
 	v.changed()

@@ -11,6 +11,8 @@ import (
 
 func (v *Copy) file() string { return filepath.Join(notes(v.Dir.Path), v.Service+".json") }
 
+func (v *Copy) receiptFile() string { return filepath.Join(notes(v.Dir.Path), v.Service+".receipt") }
+
 func (v *Copy) remember() disks.Kept {
 	k, err := disks.Read(v.file())
 	if err != nil && !errors.Is(err, os.ErrNotExist) {

@@ -18,6 +18,8 @@ func (v *Copy) ownReplica(before *cluster.Facts) decide.OwnReplica {
 		r.State = cluster.ReplicaFailed
 	case !v.isOpen() || v.grant != 0:
 		r.State = cluster.ReplicaClosed
+	case v.distrusted != "":
+		r.State = cluster.ReplicaDistrusted
 	case v.remounted:
 		r.State = cluster.ReplicaRemounted
 	}

@@ -39,6 +39,11 @@ func (v *Copy) watchCopy(st *server.Status) {
 	} else {
 		v.Clear(alarm.ReplicaHeld, v.Service)
 	}
+	if st.Distrusted != "" {
+		v.Raise(alarm.ReplicaDistrusted, v.Service, v.Dir.Identity.Name, st.Distrusted)
+	} else {
+		v.Clear(alarm.ReplicaDistrusted, v.Service)
+	}
 	switch {
 	case st.Failed != "" && st.Role == "active":
 		text, remedy := failure(st.Failed)

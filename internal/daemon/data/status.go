@@ -29,6 +29,9 @@ func (v *Copy) poll(ctx context.Context, srv *server.Server) {
 	v.noteRewind()
 	current := v.server == srv
 	v.remounted = v.remounted && (st.Remounted || !current)
+	if current {
+		v.distrusted = st.Distrusted
+	}
 	own := v.ownReplica(&before)
 	v.mu.Unlock()
 	if current {

@@ -60,6 +60,16 @@ func (k *Kept) AdoptedNames() (names []string) {
 	return names
 }
 
+// LatestNames returns the removed volumes of which this node has the latest files.
+func (k *Kept) LatestNames() (names []string) {
+	for name, p := range k.Had {
+		if p.Latest {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // NoteRemoved marks the volumes that shared a journal with those that a volume server has just opened, but are no longer among them.
 // holder says that the log names this node as the active one.
 func (k *Kept) NoteRemoved(served []cluster.VolumeSpec, holder bool) {

@@ -155,7 +155,7 @@ func (b *Surveyor) OwnReplica(ctx context.Context, service string) loss.Replica 
 	r.InSync, r.Holder, r.Unconfirmed = logged.InSync, logged.Holder, logged.Unconfirmed
 	f, _ := c.Facts(c.State().ServiceByName(service).No)
 	// A reboot drops what was not fsynced, and another in-sync replica may still have that.
-	if f.Rebooted && f.InSync.Len() > 1 {
+	if f.Rebooted && f.InSync.Len() > 1 || r.Distrusted != "" {
 		r.InSync = false
 	}
 	if r.Active && r.InSync && f.Sticky && f.Alone == 0 {

@@ -72,7 +72,9 @@ func remediesFor(inv *loss.Inventory, a *loss.Answer) (steps []string) {
 	if len(missing) > 0 {
 		steps = append(steps, "bring "+strings.Join(missing, " and ")+" back")
 	}
-	onlySets := len(a.Losses) > 0 && !slices.ContainsFunc(a.Losses, func(l loss.Loss) bool { return l.Operations > 0 || l.OnlyConsistent || l.Unrelated })
+	onlySets := len(a.Losses) > 0 && !slices.ContainsFunc(a.Losses, func(l loss.Loss) bool {
+		return l.Operations > 0 || l.OnlyConsistent || l.Unrelated || len(l.Adopted) > 0
+	})
 	active := slices.IndexFunc(inv.Replicas, func(r loss.Replica) bool { return r.Active })
 	switch {
 	case onlySets:

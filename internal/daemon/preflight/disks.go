@@ -9,6 +9,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/daemon/disks"
 	"github.com/hanode/hanode/internal/daemon/status"
 )
@@ -69,34 +70,30 @@ func (b *Checker) unfit(next *cluster.Spec, self string) []spec.Problem {
 
 // unfitAdditions finds the added volumes whose files on this node would be lost or not be protected.
 func (b *Checker) unfitAdditions(is *cluster.ServiceSpec, k *disks.Kept) (out []spec.Problem) {
-	d, err := status.DataOf(b.Cluster.Snapshot(), is.Name)
-	if err != nil || !cluster.ChangesVolumes(&d.Spec, is) {
-		return nil
-	}
-	holder := d.Active
-	for _, v := range is.Volumes {
-		if slices.Contains(cluster.VolumeNames(d.Spec.Volumes), v.Name) {
-			continue
-		}
+	st := b.Cluster.Snapshot().State()
+	was := st.Compiled().Service(is.Name)
+	first, active := st.FirstReplica(is)
+	joins := cluster.ChangesVolumes(was, is) // the service has volumes already
+	for _, v := range NewVolumes(was, is) {
 		_, err := os.Lstat(filepath.Join(v.Backing, "header"))
 		had, missing := k.Had[v.Name], errors.Is(err, os.ErrNotExist)
 		p := spec.Problem{Service: is.Name, Where: fmt.Sprintf("volume %q", v.Name)}
 		switch {
-		case missing && had.Backing == v.Backing && had.Disk != "" && had.Disk != disks.DiskAt(v.Backing):
+		case joins && missing && had.Backing == v.Backing && had.Disk != "" && had.Disk != disks.DiskAt(v.Backing):
 			p.What = v.Backing + " contained its files, but a different file system is mounted there now"
 			p.Remedy = "mount the disk that has the files, or choose another name for the volume"
 		case missing:
 			continue
-		case had.Adopted && holder != b.Self:
-			p.What = fmt.Sprintf("its files were adopted on %s, but the volume would start with the files of the active node", b.Self)
-			p.Remedy = fmt.Sprintf("run hanode switchover %s --to %s first", is.Name, b.Self)
-		case had.Latest && holder != b.Self:
-			p.What = fmt.Sprintf("%s has its latest files from before it was removed, but the volume would start with the files of the active node, which would overwrite them", b.Self)
-			p.Remedy = fmt.Sprintf("run hanode volume release %s/%s --to DIR on %s to keep them as a plain directory", is.Name, v.Name, b.Self)
-			if len(is.Remotes) == 0 {
-				p.Remedy = fmt.Sprintf("run hanode switchover %s --to %s first, or %s", is.Name, b.Self, p.Remedy)
+		case had.Adopted && first != b.Self, had.Latest && first != b.Self:
+			p.What = fmt.Sprintf("its files were adopted on %s, but the volume would start with the files of %s", b.Self, first)
+			if had.Latest {
+				p.What = fmt.Sprintf("%s has its latest files from before it was removed, but the volume would start with the files of %s, which would overwrite them", b.Self, first)
 			}
-		case holder == b.Self && len(is.Remotes) > 0:
+			p.Remedy = fmt.Sprintf("run hanode volume release %s/%s --to DIR on %s to keep them as a plain directory", is.Name, v.Name, b.Self)
+			if !joins || len(is.Remotes) == 0 {
+				p.Remedy = StartOn(st, is.Name, b.Self, active) + ", or " + p.Remedy
+			}
+		case joins && first == b.Self && len(is.Remotes) > 0:
 			p.What = "it would start with existing files, which the replication lag of the second site does not account for"
 			p.Remedy = fmt.Sprintf("run hanode volume release %s/%s --to DIR on %s, add the volume empty, and copy the files from DIR into it", is.Name, v.Name, b.Self)
 		default:
@@ -105,6 +102,17 @@ func (b *Checker) unfitAdditions(is *cluster.ServiceSpec, k *disks.Kept) (out []
 		out = append(out, p)
 	}
 	return out
+}
+
+// StartOn is the remedy that makes the added volumes of a service start from the files on a node. For active, see state.State.FirstReplica.
+func StartOn(st *state.State, service, node string, active bool) string {
+	switch {
+	case !active:
+		return fmt.Sprintf("list %s first in the nodes of %s", node, service)
+	case st.ServiceByName(service).Stopped:
+		return fmt.Sprintf("run hanode service start %s and hanode switchover %[1]s --to %s first", service, node)
+	}
+	return fmt.Sprintf("run hanode switchover %s --to %s first", service, node)
 }
 
 // unfitLayouts finds the new or changed volumes whose layout or size does not fit this node.

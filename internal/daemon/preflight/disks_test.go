@@ -102,3 +102,26 @@ func TestChangesOfAnArchiveAreAnnounced(t *testing.T) {
 	wantText(t, disksOutsideRewind(specOf(archived), specOf(plain), "a"), "contain only volumes")
 	wantText(t, disksOutsideRewind(specOf(archived), specOf(archived), "a"), "")
 }
+
+func TestTheFirstVolumeOfAServiceMustStartWhereItWasAdopted(t *testing.T) {
+	for _, c := range []struct{ service, first, want string }{
+		{"new", "a", ""}, {"new", "b", "list a first in the nodes of new"}, {"web", "a", "hanode switchover web --to a"},
+	} {
+		b, members := newChecker(t, daemontest.Web)
+		members.Grant("web", "b")
+		sv := withVolumes(t, c.service, "data")
+		sv.Nodes[0] = c.first
+		must(t, os.Mkdir(sv.Volumes[0].Backing+"/header", 0o700))
+		wantText(t, b.unfitAdditions(&sv, &disks.Kept{Had: map[string]disks.Place{"data": {Adopted: true}}}), c.want)
+	}
+}
+
+func TestANodeReportsWhatItHasOfAddedVolumes(t *testing.T) {
+	b, _ := newChecker(t, daemontest.Web)
+	sv := withVolumes(t, "new", "missing", "empty", "filled")
+	must(t, os.Mkdir(sv.Volumes[1].Backing+"/tree", 0o700))
+	must(t, os.MkdirAll(sv.Volumes[2].Backing+"/tree/files", 0o700))
+	got, err := b.stored(t.Context(), nil, &cluster.Spec{Services: []cluster.ServiceSpec{sv}})
+	must(t, err)
+	wantText(t, string(got), `"missing":["missing"],"filled":["filled"]`)
+}

@@ -49,7 +49,8 @@ func (b *Checker) Validate(ctx context.Context, r api.ValidateRequest) (*api.Val
 	for _, p := range doubtful {
 		out.Warnings = append(out.Warnings, api.Obstacle{Service: p.Service, Where: p.Where, What: p.What, Remedy: p.Remedy})
 	}
-	return out, nil
+	out.Stored, err = b.stored(ctx, now, next)
+	return out, err
 }
 
 func (b *Checker) environment() spec.NodeEnv {

@@ -6,58 +6,21 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
+	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/server"
 )
 
 // setAside words what was set aside from this node's copy.
-func setAside(c *snapshot.Snapshot, d *Data, sets []server.Aside) (out api.List[api.SetAside]) {
-	if len(sets) == 0 {
-		return nil
-	}
+func setAside(d *Data, sets []server.Aside) (out api.List[api.SetAside]) {
 	for _, x := range sets {
-		acknowledged, unsynced := lossOf(d.Spec.Volumes, endedWithoutLoss(c.State(), d.Spec.Name, x.To.Epoch))
-		out = append(out, api.SetAside{Member: d.Self, Set: x.Set, Epoch: uint64(x.To.Epoch), Operations: x.Operations, Bytes: x.Bytes, Acknowledged: acknowledged, NeverSynced: unsynced,
+		out = append(out, api.SetAside{Member: d.Self, Set: x.Set, Epoch: uint64(x.To.Epoch), Operations: x.Operations, Bytes: x.Bytes,
+			Acknowledged: x.Excludes != replication.AllAcknowledged, NeverSynced: x.Excludes == replication.AllSynced,
 			Do: "hanode volume divergent list " + d.Spec.Name + "/" + d.Spec.Volumes[0].Name})
 	}
 	return out
-}
-
-// lossOf reports whether programs may have been notified that divergent writes succeeded, and if so, whether it is certain that no fsync covered them.
-func lossOf(volumes []cluster.VolumeSpec, toInSyncReplica bool) (acknowledged, neverSynced bool) {
-	has := func(mode string) bool {
-		return slices.ContainsFunc(volumes, func(v cluster.VolumeSpec) bool { return v.Mode == mode })
-	}
-	if !toInSyncReplica || has("async") {
-		return true, false
-	}
-	early := has("sync-on-fsync")
-	return early, early
-}
-
-// endedWithoutLoss reports whether the log proves that an epoch was followed by a grant to an in-sync
-// replica. A forced grant is no such proof. Neither is a leap of the epoch, which marks a recovery or a
-// term of the other site. Any later grant that was forced or followed a power failure may also have dropped writes of that epoch.
-func endedWithoutLoss(s *state.State, service string, e cluster.Epoch) bool {
-	if slices.ContainsFunc(s.Decisions, func(d state.Decision) bool {
-		return d.Service == service && d.EpochTo > e && (d.Kind == "force" || d.CacheLost() || api.LegacyCacheLost(d.Lost))
-	}) {
-		return false
-	}
-	reachesBack := false // old decisions are dropped, so the first later grant on record may not be the next one
-	for i := range s.Decisions {
-		d := &s.Decisions[i]
-		if d.Service != service || d.EpochTo <= d.EpochFrom {
-			continue
-		}
-		if reachesBack = reachesBack || d.EpochFrom <= e; d.EpochTo > e {
-			return reachesBack && d.EpochTo-e < lock.ForkEpochs
-		}
-	}
-	return false
 }
 
 // leftBehind is the move of a service away from a member after which nobody had any more what that member alone had done in an epoch.
@@ -156,7 +119,7 @@ func volumesOf(snap *snapshot.Snapshot, out *api.Service, own *replicaReport) {
 			}
 		}
 		if i == 0 { // the volumes of a service share a journal, and the first has what was set aside
-			one.SetAside = setAside(snap, &d, st.Aside)
+			one.SetAside = setAside(&d, st.Aside)
 		}
 		out.Volumes = append(out.Volumes, one)
 	}

@@ -99,7 +99,7 @@ func (o *outage) findCandidates(st *state.State, s *state.Service, f *plan.Servi
 		}
 		switch may := s.Lock.MayHold(&st.Group, lock.Holder{Node: m.No, Inc: st.Group.Admission(m.No).Inc}); {
 		case may != lock.Accepted && may != lock.NotAdmitted && !(may == lock.Rebooted && allBack):
-		case f.Reports[m.No].Unhealthy:
+		case f.Reports[m.No].Unhealthy, f.Reports[m.No].Replica == cluster.ReplicaDistrusted:
 			o.failing = append(o.failing, name)
 		case m.Drained:
 			o.unblocks, o.unblock = "Allow the drained node "+name+" to run services again", []string{"member", "undrain", name}
@@ -138,7 +138,7 @@ func (o *outage) lastResort(inv loss.Inventory) *api.Remedy {
 	if !o.stuck() {
 		return nil
 	}
-	if o.quorumLost == 0 && slices.ContainsFunc(o.failing, func(node string) bool { r := inv.Find(node); return r == nil || r.Usable() }) {
+	if o.quorumLost == 0 && slices.ContainsFunc(o.failing, func(node string) bool { r := inv.Find(node); return r == nil || r.Usable() && r.Distrusted == "" }) {
 		return nil
 	}
 	node := ""

@@ -92,8 +92,9 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 		idle = append(idle, omitted...)
 	}
 	var warnings []spec.Problem
+	stored := storedFiles{}
 	if len(problems) == 0 {
-		problems, warnings = b.validateEverywhere(ctx, next, compiled, changed, p)
+		problems, warnings = b.validateEverywhere(ctx, next, compiled, changed, stored, p)
 		if err := b.Commits.NoQuorum(); err != nil && len(problems) > 0 { // unreachable nodes do not make the spec invalid
 			return nil, err
 		}
@@ -120,6 +121,7 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 	retired := slices.Concat(r.Remove, released)
 	named := api.Order{Plan: r.Plan, Discard: slices.Concat(r.Discard, retired)}
 	guard, err := b.guardReplicas(ctx, &in, next, named)
+	guardFirstReplicas(&guard, b.Cluster.Snapshot().State(), next, stored)
 	if err := cmp.Or(err, guard.Check(named)); err != nil {
 		return nil, err
 	}

@@ -20,7 +20,7 @@ import (
 type neighbors struct{ *Env }
 
 func (n neighbors) Validate(_ context.Context, r api.ValidateRequest) (*api.Validation, error) {
-	return &api.Validation{Node: "a", Files: map[string]string{"/etc/db": "one"}}, n.Call("validate", r.Services)
+	return &api.Validation{Node: "a", Stored: storedUpTo("a", 5), Files: map[string]string{"/etc/db": "one"}}, n.Call("validate", r.Services)
 }
 
 func (n neighbors) ProbeOn(_ context.Context, node string, _ api.FenceProbeRequest, _ time.Duration) (string, error) {

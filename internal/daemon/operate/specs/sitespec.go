@@ -213,7 +213,7 @@ func (b *Handlers) checkBlocks(ctx context.Context, from site.Caller, blocks []s
 	if err != nil {
 		return out, err
 	}
-	found, warnings := b.validateEverywhere(ctx, next, compiled, names, nil)
+	found, warnings := b.validateEverywhere(ctx, next, compiled, names, storedFiles{}, nil)
 	for _, f := range found {
 		// A node may be down. In a network that spans both sites, the holder answers at the address.
 		if f.Where == "node" || f.InUse {

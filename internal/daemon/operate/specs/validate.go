@@ -16,7 +16,7 @@ import (
 
 // validateEverywhere asks each node that is to carry a changed service whether it can, one after the other: two nodes that ask the network for
 // one address at the same time might take each other for its owner. Warnings stand in nobody's way.
-func (b *Handlers) validateEverywhere(ctx context.Context, next *cluster.Spec, compiled []byte, services []string, p api.Progress) (out, warnings []spec.Problem) {
+func (b *Handlers) validateEverywhere(ctx context.Context, next *cluster.Spec, compiled []byte, services []string, stored storedFiles, p api.Progress) (out, warnings []spec.Problem) {
 	if out = b.tooNewForCluster(next); out != nil {
 		return out, nil
 	}
@@ -32,6 +32,9 @@ func (b *Handlers) validateEverywhere(ctx context.Context, next *cluster.Spec, c
 			p(api.Step{Text: "validating the changes on " + name, State: "running"})
 		}
 		v, err := b.validateOn(ctx, name, api.ValidateRequest{Compiled: compiled, Services: services})
+		if err == nil {
+			err = stored.add(v)
+		}
 		if err != nil {
 			out = append(out, spec.Problem{Node: name, Where: "node", What: fmt.Sprintf("cannot validate the spec on %s: %v", name, err),
 				Remedy: "bring " + name + " back online and apply again, or remove it from nodes = [...]"})

@@ -1,0 +1,86 @@
+package specs
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/inventory"
+	"github.com/hanode/hanode/internal/daemon/preflight"
+	"github.com/hanode/hanode/replication/loss"
+)
+
+// storedFiles is what the nodes already have of the volumes that a spec adds, by service.
+type storedFiles map[string][]loss.Stored
+
+// add takes the report of one node. Older versions report nothing.
+func (s storedFiles) add(v *api.Validation) error {
+	if v.Stored == nil {
+		return nil
+	}
+	var reported map[string]loss.Stored
+	err := json.Unmarshal(v.Stored, &reported)
+	for service, r := range reported {
+		s[service] = append(s[service], r)
+	}
+	return err
+}
+
+// guardFirstReplicas asks the loss rule whether the added volumes would start from the node that has their latest files.
+func guardFirstReplicas(g *inventory.Guard, st *state.State, next *cluster.Spec, stored storedFiles) {
+	for i := range next.Services {
+		is := &next.Services[i]
+		if len(preflight.NewVolumes(st.Compiled().Service(is.Name), is)) == 0 {
+			continue
+		}
+		all := stored[is.Name]
+		first, active := st.FirstReplica(is)
+		assess := func(node string) loss.Answer {
+			return loss.Start(is.Name, slices.Concat(all, unreported(st, is, all, node)), node)
+		}
+		answer := assess(first)
+		if answer.Safe() && !slices.ContainsFunc(all, func(s loss.Stored) bool { return s.Node == first && s.HasData }) {
+			continue // nothing was compared
+		}
+		if g.Answers = append(g.Answers, answer); answer.Safe() {
+			continue
+		}
+		candidates := slices.Concat(is.Nodes, lastInSync(st, is.Name))
+		if best := slices.IndexFunc(candidates, func(node string) bool { return assess(node).Safe() }); best >= 0 {
+			g.Remedies = append(g.Remedies, preflight.StartOn(st, is.Name, candidates[best], active))
+		}
+		g.Remedies = append(g.Remedies, fmt.Sprintf("to keep a node's files as a plain directory instead, run hanode volume release %s/VOLUME --to DIR there", is.Name))
+	}
+}
+
+// unreported returns the replicas that no node has described, according to what the log remembers of a deleted service.
+func unreported(st *state.State, is *cluster.ServiceSpec, all []loss.Stored, first string) (out []loss.Stored) {
+	described := func(node string) bool {
+		return slices.ContainsFunc(all, func(s loss.Stored) bool { return s.Node == node })
+	}
+	inSync := lastInSync(st, is.Name)
+	if slices.Contains(inSync, first) || slices.ContainsFunc(inSync, described) && described(first) {
+		return nil
+	}
+	for _, node := range inSync {
+		out = append(out, loss.Stored{Replica: loss.Replica{Node: node, Why: "it was in sync when the service was removed, and " + first + " was not"}})
+	}
+	return out
+}
+
+// lastInSync names the members that had every acknowledged write of a service when it was deleted.
+func lastInSync(st *state.State, service string) (nodes []string) {
+	for i := range st.Gone {
+		if l := &st.Gone[i].Lock; st.Gone[i].Name == service && l.Data && st.Gone[i].Files > 0 {
+			for _, n := range l.InSync.List() {
+				if m := st.Member(n); m != nil && !m.Removed && (!l.Sticky || n == l.Holder.Node) {
+					nodes = append(nodes, m.Name)
+				}
+			}
+		}
+	}
+	return nodes
+}

@@ -1,0 +1,111 @@
+package loss
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/cluster/ticket"
+	"github.com/hanode/hanode/replication"
+)
+
+// This file is the data gate (D23). A volume server asks it before its replica is promoted or overwritten, and before anything is left
+// out of a divergent set. The evidence is what the replicas have recorded (D22). The current spec is never used.
+
+// Receipt is how far a replica's journal has come. The node stores it outside the backing directory, so that it survives a restore of that directory.
+type Receipt struct {
+	Lineage  uint64           `json:"lineage"` // grows whenever the replica truncates its own journal
+	Accepted cluster.Position `json:"accepted"`
+	Synced   cluster.Position `json:"synced"`
+}
+
+// Contradicts reports whether a replica has lost operations since the receipt was written, without having given them up itself.
+// cacheLost: a power failure or a remount explains the loss of those that were not synced.
+func (r Receipt) Contradicts(found Receipt, cacheLost bool) bool {
+	promised := r.Accepted
+	if cacheLost {
+		promised = r.Synced
+	}
+	return found.Lineage <= r.Lineage && found.Accepted.Compare(promised) < 0
+}
+
+// Candidate is a replica that the log has selected for a promotion.
+type Candidate struct {
+	Grant  cluster.Epoch
+	Forced cluster.Epoch // the last epoch that an operator forced
+
+	Last       cluster.Epoch // of its last record
+	Recreated  cluster.Epoch // the last epoch that it saw before the log forgot which replicas were in sync
+	CacheLost  bool          // it may be missing writes that were not synced
+	Distrusted string        // why it is not what this node last stored; "": it is
+}
+
+// Promote returns what a candidate has of the writes that earlier tenures replicated, or an error if it must not be promoted.
+func Promote(c Candidate) (replication.Guarantee, error) {
+	switch {
+	case c.Distrusted != "" && c.Forced != c.Grant:
+		return replication.NoGuarantee, fmt.Errorf("this replica is not promoted automatically, because %s", c.Distrusted)
+	case c.Last < c.Forced, c.Last <= c.Recreated, c.Grant-c.Last >= lock.ForkEpochs, ticket.TermOf(c.Last) != ticket.TermOf(c.Grant):
+		return replication.NoGuarantee, nil // it was not selected from an in-sync set
+	case c.CacheLost:
+		return replication.AllSynced, nil
+	}
+	return replication.AllAcknowledged, nil
+}
+
+// WhyHeld returns why a replica must not be overwritten with the data of a source, or "" if it may be. For forced, see Follow.
+func WhyHeld(r, source Replica, forced cluster.Epoch) string {
+	if r.Released || !r.Usable() {
+		return ""
+	}
+	switch a := Follow("", r, source, forced); {
+	case a.Safe():
+		return ""
+	case len(a.Losses) > 0 && len(a.Losses[0].Adopted) > 0:
+		return "the active node never received the files that were adopted here as volume " + strings.Join(a.Losses[0].Adopted, ", ")
+	case len(a.Losses) == 0 || a.Losses[0].From <= 1:
+		return "it shares no history with the active node"
+	default:
+		return fmt.Sprintf("it has %d operations that the active node does not have, and they cannot be saved as a divergent set because some are no longer in its journal", a.Operations)
+	}
+}
+
+// Tail describes the operations of a replica that its source does not have.
+type Tail struct {
+	From, To uint64
+	// Excludes is the class of writes of which the tail is proven to contain none.
+	Excludes replication.Guarantee
+	// Discarded: an operator has given up this data.
+	Discarded bool
+
+	unsynced uint64 // bit N-1: no fsync on volume N has covered these operations
+}
+
+// TailOf judges the operations of r from a sequence on. It compares what was promised when they were written with what the source's
+// history inherited where it continued without them. renumbered is the last epoch whose records have other volume numbers.
+func TailOf(r, source Replica, from uint64, renumbered cluster.Epoch) Tail {
+	t := Tail{From: from, To: r.Position.Seq, Discarded: r.Released}
+	if fork, known := Shared(&r, &source); !known || fork == 0 || fork+1 != from {
+		return t
+	}
+	next := len(source.History.Cut(from - 1))
+	if next == len(source.History) || source.History[next].First != from || source.History[next].Epoch <= r.Position.Epoch {
+		return t
+	}
+	if t.Excludes = source.History[next].Inherited; t.Excludes >= replication.AllSynced && r.History.Last(from).Epoch > renumbered {
+		t.unsynced = ^uint64(0)
+	}
+	for _, turn := range r.History[len(r.History.Cut(from))-1:] {
+		t.Excludes, t.unsynced = min(t.Excludes, turn.Replicated), t.unsynced&turn.SyncVolumes
+	}
+	return t
+}
+
+// Unsynced reports whether it is proven that no fsync has covered the tail's operations on a volume.
+func (t Tail) Unsynced(volume uint8) bool {
+	return t.Excludes >= replication.AllSynced || t.unsynced>>(volume-1)&1 != 0
+}
+
+// MayOmit reports whether a divergent set may leave out files of a volume.
+func (t Tail) MayOmit(volume uint8) bool { return t.Discarded || t.Unsynced(volume) }

@@ -1,0 +1,42 @@
+package server
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/replication/journal"
+	"github.com/hanode/hanode/replication/journal/disk"
+	"github.com/hanode/hanode/replication/loss"
+)
+
+// Inspect describes a replica that no volume server has open. It recovers the journal as a volume server would, and changes no file of
+// a volume. The error is unix.EWOULDBLOCK while a volume server is still running.
+func Inspect(data, service, boot string, volumes []cluster.VolumeSpec) (loss.Replica, error) {
+	s := Start{Data: data, Service: service, Boot: boot, Volumes: volumes}
+	dir := volumes[0].Backing
+	if _, err := os.Lstat(filepath.Join(dir, "journal")); errors.Is(err, os.ErrNotExist) {
+		return loss.Replica{Reachable: true, Consistent: true}, nil
+	}
+	mine, err := take(dir)
+	if err != nil {
+		return loss.Replica{}, err
+	}
+	defer mine.Close()
+	defer unix.Flock(int(mine.Fd()), unix.LOCK_UN) // a child that is being forked shares the descriptor
+	if err := s.noteRemount(); err != nil {
+		return loss.Replica{}, err
+	}
+	st, err := journal.LoadState(disk.OS{}, dir, data)
+	if err != nil {
+		return loss.Replica{}, err
+	}
+	j, _, err := journal.Open(filepath.Join(dir, "journal"), disk.OS{}, s.journalLimits())
+	if err != nil {
+		return loss.Replica{}, err
+	}
+	return st.Describe(j.First(), j.Last()), j.Close()
+}
