@@ -49,10 +49,8 @@ func (d *Decision) NoteGrant(cause Cause, lease time.Duration) {
 const valueCacheLost = "cache_lost"
 
 // NoteCacheLost records that every in-sync replica had been rebooted or remounted before a grant. It follows NoteGrant.
+// Members of feature level 5 read it.
 func (d *Decision) NoteCacheLost() { d.Values[valueCacheLost] = "true" }
-
-// CacheLost reports whether a grant may have lost the writes that were not fsynced, in any mode. Older releases do not record it.
-func (d *Decision) CacheLost() bool { return d.Values[valueCacheLost] != "" }
 
 // Cause returns the cause of a grant. It is empty for other decisions, and for those of older releases.
 func (d *Decision) Cause() Cause { return Cause(d.Values[valueCause]) }

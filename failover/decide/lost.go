@@ -16,6 +16,8 @@ func (c *Core) lostBy(v *service, g lock.Grant) string {
 	switch {
 	case f.Spec == nil:
 		return "unknown"
+	case s.Lock.Holder.Node != 0 && s.Lock.Holder.Inc == 0 && len(f.Spec.Volumes) > 0 && s.Files > 1:
+		return "unknown, because the service was removed and applied again; the decision of that apply names anything that was discarded"
 	case c.st.FlushedAtShutdown(s) && len(f.Spec.Memories)+len(f.Spec.Disks) == 0:
 		return none
 	case len(g.Reports) > 0:

@@ -35,7 +35,7 @@ func (s *Start) examine(st *journal.State, j *journal.Journal, made bool) error 
 		return nil
 	}
 	if r, found := readReceipt(s.Receipt), j.Receipt(st.History); r.Contradicts(found, s.doubts(st)) {
-		st.Distrusted = fmt.Sprintf("it is older than the data that this node had stored (it ends at operation %d of epoch %d instead of %d of epoch %d), as after a restore of %s",
+		st.Distrusted = fmt.Sprintf("it is older than the data that this node had stored (its last operation is %d of epoch %d instead of %d of epoch %d), as after a restore of %s",
 			found.Accepted.Seq, found.Accepted.Epoch, r.Accepted.Seq, r.Accepted.Epoch, s.Volumes[0].Backing)
 		st.Clean, st.Boot = false, ""
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/hanode/hanode/replication/loss"
 )
 
-// Inspect describes a replica that no volume server has open. It recovers the journal as a volume server would, and changes no file of
+// Inspect describes a replica that no volume server has open. It recovers and syncs the journal as a volume server would, and changes no file of
 // a volume. The error is unix.EWOULDBLOCK while a volume server is still running.
 func Inspect(data, service, boot string, volumes []cluster.VolumeSpec) (loss.Replica, error) {
 	s := Start{Data: data, Service: service, Boot: boot, Volumes: volumes}

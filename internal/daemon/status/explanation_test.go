@@ -8,6 +8,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/daemon/daemontest"
+	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/server"
 )
 
@@ -58,7 +59,7 @@ func TestExplainSaysWhyAServiceIsAsItIs(t *testing.T) {
 		"D-9, which is no longer in the history")
 	when("divergent writes", func(r *rig) {
 		r.recordMove(state.Decision{From: "a", To: "b", EpochFrom: 1, EpochTo: 2})
-		r.here = &localService{copies: localCopies{status: server.Status{Aside: []server.Aside{{To: cluster.Position{Epoch: 1}, Operations: 2}}}}}
+		r.here = &localService{copies: localCopies{status: server.Status{Aside: []server.Aside{{To: cluster.Position{Epoch: 1}, Operations: 2, Excludes: replication.AllAcknowledged}}}}}
 	}, "SetAside:on a: 2 operations, never acknowledged")
 	when("starting", func(r *rig) { r.unready("a") }, "Sentence:db is starting: the service is not ready")
 	when("stopped", func(r *rig) { r.desire("stop") }, "Sentence:the service was stopped on request")

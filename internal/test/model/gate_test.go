@@ -163,6 +163,7 @@ func (m gateModel) restore(w *gateWorld, r *gateReplica, last uint8) {
 func (m gateModel) recreate(w *gateWorld, i uint8, discard bool) {
 	var all []loss.Stored
 	for k, node := range []string{"a", "b"} {
+		w.replicas[k].durable = w.replicas[k].last // opening a journal syncs it
 		all = append(all, loss.Stored{Replica: m.describe(w, &w.replicas[k], node)})
 		if w.replicas[k].writesAfter(0)|w.replicas[k].unrecorded != 0 {
 			all[k].Filled = []string{"data"}

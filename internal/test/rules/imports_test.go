@@ -95,8 +95,8 @@ var mayImport = map[string][]string{
 		"internal/base/page", "internal/base/rt"},
 
 	"netid":              {"cluster", "cluster/iproute", "internal/base/boottime", "internal/base/smallfile"},
-	"replication":        {"cluster", "cluster/ticket", "internal/base/boottime", "internal/base/loopdev", "internal/base/mounts", "internal/base/page", "internal/base/smallfile"},
-	"replication/server": {"cluster", "cluster/link", "cluster/ticket", "replication", "failover/supervise", "internal/base/cgroup", "internal/base/page", "internal/base/pki", "internal/base/rt"},
+	"replication":        {"cluster", "cluster/lock", "cluster/ticket", "internal/base/boottime", "internal/base/loopdev", "internal/base/mounts", "internal/base/page", "internal/base/smallfile"},
+	"replication/server": {"cluster", "cluster/link", "replication", "failover/supervise", "internal/base/cgroup", "internal/base/page", "internal/base/pki", "internal/base/rt"},
 
 	humanUnits:                       {},
 	lazyRegexp:                       {},
@@ -146,7 +146,7 @@ var mayImport = map[string][]string{
 	"internal/daemon/restorepoints": {"cluster", "internal/api", "internal/daemon/snapshot", "replication/delta", "replication/recorder"},
 	"internal/daemon/status": {"cluster", "failover/alarm", "failover/decide", "failover/notify", "failover/plan", "failover/service", "internal/api",
 		"internal/base/smallfile", "internal/daemon/local", "internal/daemon/membership", "internal/daemon/peers", "internal/daemon/restorepoints",
-		"internal/daemon/site", "internal/daemon/snapshot", "internal/daemon/tickets", "replication/loss", "replication/server"},
+		"internal/daemon/site", "internal/daemon/snapshot", "internal/daemon/tickets", "replication"},
 	"internal/daemon/preflight": {"cluster", "replication/loss", "replication/server", "internal/base/boottime", "failover/agent", "failover/power", "failover/residue", "failover/supervise/launch",
 		"failover/supervise/ocf", "failover/supervise/unit", "internal/api", "internal/base/cgroup", "internal/daemon/disks", "internal/daemon/local",
 		"internal/daemon/platform", "internal/daemon/snapshot", "internal/daemon/status", "netid/name", "netid/vip"},
