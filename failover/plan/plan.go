@@ -454,7 +454,7 @@ func (v *View) behind(s *Service, m *Member) string {
 // since, or hears that it is coming up, too.
 func (v *View) coldWait(s *Service) time.Duration {
 	m := v.Member(s.Lock.Holder.Node)
-	if m == nil || s.Released {
+	if m == nil || s.Released || s.holderLostReplica() {
 		return 0
 	}
 	rep := s.Reports[m.No]

@@ -54,6 +54,12 @@ func Promote(c Candidate) (replication.Guarantee, error) {
 	return replication.AllAcknowledged, nil
 }
 
+// NeedsNewGrant reports whether a Grant was made without knowledge of a remount, so that another one must record the loss (D21).
+// openedIn is the latest Grant at the time when the remounted replica was opened.
+func NeedsNewGrant(f *cluster.Facts, openedIn cluster.Epoch) bool {
+	return openedIn == f.Grant && f.Forced != f.Grant
+}
+
 // WhyHeld returns why a replica must not be overwritten with the data of a source, or "" if it may be. For forced, see Follow.
 func WhyHeld(r, source Replica, forced cluster.Epoch) string {
 	if r.Released || !r.Usable() {

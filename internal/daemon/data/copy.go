@@ -17,6 +17,7 @@ import (
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/internal/base/boottime"
 	"github.com/hanode/hanode/internal/daemon/disks"
+	"github.com/hanode/hanode/replication/loss"
 	"github.com/hanode/hanode/replication/server"
 )
 
@@ -471,7 +472,7 @@ func (v *Copy) promote(ctx context.Context, e cluster.Epoch, current func() bool
 		if v.server == nil || v.ending || v.facts.Epoch < e || v.hasStaleImages() {
 			return false
 		}
-		if v.remountedSinceGrant() {
+		if v.remounted && loss.NeedsNewGrant(&v.facts.Facts, v.openedIn) {
 			outdated, hopeless = v.facts.Grant, "its backing file system was remounted during the promotion"
 			return true
 		}

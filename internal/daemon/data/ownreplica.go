@@ -33,8 +33,3 @@ func (v *Copy) reportReplica() {
 	v.mu.Unlock()
 	v.Member.Step(r)
 }
-
-// remountedSinceGrant reports whether the Grant was made without knowledge of the remount. Another Grant must then record the loss. mu is held.
-func (v *Copy) remountedSinceGrant() bool {
-	return v.remounted && v.openedIn == v.facts.Grant && v.facts.Forced != v.facts.Grant
-}

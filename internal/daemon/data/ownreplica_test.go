@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/replication/loss"
 	"github.com/hanode/hanode/replication/server"
 )
 
@@ -24,7 +25,7 @@ func TestARemountAfterTheGrantEndsTheTenure(t *testing.T) {
 	if failed, _ := m.last.(decide.DiskFailed); err == nil || !failed.Ended || failed.Grant != 3 || v.Leads() {
 		t.Errorf("the promotion returned %v, and the core got %+v", err, m.last)
 	}
-	if v.facts.Grant = 4; v.remountedSinceGrant() {
+	if v.facts.Grant = 4; loss.NeedsNewGrant(&v.facts.Facts, v.openedIn) {
 		t.Error("the next Grant is refused too")
 	}
 }
