@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/loss"
 )
 
@@ -21,7 +20,16 @@ func (s *State) Describe(first uint64, last cluster.Position) loss.Replica {
 	r.HasData = r.Position.Seq > 0 || len(r.Adopted) > 0
 	r.History = slices.Clone(history.Cut(r.Position.Seq))
 	r.NoHistory = r.Position.Seq > 0 && r.History.Last(r.Position.Seq) != r.Position // a new turn is still being stored
+	if r.Damaged = s.Damaged; r.Damaged != nil && r.Damaged.Compare(last) < 0 {
+		r.Damaged = &last
+	}
 	return r
+}
+
+// MarkDamaged makes a replica inconsistent although no repair has passed the data gate. Its files may contain operations up to a position,
+// or up to the end of its journal if that is later.
+func (s *State) MarkDamaged(why string, upTo cluster.Position) {
+	s.Inconsistent, s.Why, s.Damaged, s.Preserved = true, why, &upTo, nil
 }
 
 // Discards reports whether an operator has given up the data of the replica, whose journal ends at last.
@@ -44,9 +52,9 @@ func (s *State) adoptions() (all []loss.Adoption) {
 	return all
 }
 
-// Receipt reports how far the journal of a replica with this history has come.
-func (j *Journal) Receipt(h replication.History) loss.Receipt {
+// Receipt reports how far the journal of a replica with this state has come.
+func (j *Journal) Receipt(s *State) loss.Receipt {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return loss.Receipt{Lineage: j.lineage, Accepted: j.last, Synced: h.Last(j.durable)}
+	return loss.Receipt{Replica: s.ID, Lineage: j.lineage, Accepted: j.last, Synced: s.History.Last(j.durable)}
 }

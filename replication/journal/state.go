@@ -63,9 +63,12 @@ type State struct {
 	RemountedIn string `json:"remounted_in,omitempty"` // the boot in which the replica lost its page cache, until it is resynced or promoted (D21)
 
 	// Evidence for the data gate (D22).
-	Adopted    []string      `json:"adopted,omitempty"`    // volumes that had files before the first record, until a resync replaces them
-	Recreated  cluster.Epoch `json:"recreated,omitempty"`  // see loss.Candidate
-	Distrusted string        `json:"distrusted,omitempty"` // why the replica is not what this node last stored, until it is resynced or forced
+	Adopted    []string          `json:"adopted,omitempty"`    // volumes that had files before the first record, until a resync replaces them
+	ID         string            `json:"id,omitempty"`         // random; a rebuilt replica has another one
+	Serial     uint64            `json:"serial,omitempty"`     // that the backing directories of the further volumes have at least
+	Unproven   cluster.Epoch     `json:"unproven,omitempty"`   // see loss.Candidate
+	Damaged    *cluster.Position `json:"damaged,omitempty"`    // see MarkDamaged
+	Distrusted string            `json:"distrusted,omitempty"` // why the replica is not what this node last stored, until it is resynced or forced
 }
 
 // Preserved is the last consistent state of a replica that is being repaired. The trees have a

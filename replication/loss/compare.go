@@ -87,7 +87,7 @@ func operationsAfter(r *Replica, seq uint64) uint64 {
 // unshared names the volumes whose adopted files are missing from a replica that has the operations of r up to a sequence.
 func unshared(r *Replica, seq uint64) (volumes []string) {
 	for _, a := range r.Adopted {
-		if r.Usable() && r.History.Last(seq).Epoch <= a.After {
+		if (r.Usable() || r.Damaged != nil) && r.History.Last(seq).Epoch <= a.After {
 			add(&volumes, a.Volume)
 		}
 	}

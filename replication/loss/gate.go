@@ -15,6 +15,7 @@ import (
 
 // Receipt is how far a replica's journal has come. The node stores it outside the backing directory, so that it survives a restore of that directory.
 type Receipt struct {
+	Replica  string           `json:"replica"` // the ID of the replica
 	Lineage  uint64           `json:"lineage"` // grows whenever the replica truncates its own journal
 	Accepted cluster.Position `json:"accepted"`
 	Synced   cluster.Position `json:"synced"`
@@ -27,7 +28,8 @@ func (r Receipt) Contradicts(found Receipt, cacheLost bool) bool {
 	if cacheLost {
 		promised = r.Synced
 	}
-	return found.Lineage <= r.Lineage && found.Accepted.Compare(promised) < 0
+	truncated := found.Replica == r.Replica && found.Lineage > r.Lineage
+	return !truncated && found.Accepted.Compare(promised) < 0
 }
 
 // Candidate is a replica that the log has selected for a promotion.
@@ -36,7 +38,7 @@ type Candidate struct {
 	Forced cluster.Epoch // the last epoch that an operator forced
 
 	Last       cluster.Epoch // of its last record
-	Recreated  cluster.Epoch // the last epoch that it saw before the log forgot which replicas were in sync
+	Unproven   cluster.Epoch // the last epoch that it saw before its service was recreated, or it was found without a receipt
 	CacheLost  bool          // it may be missing writes that were not synced
 	Distrusted string        // why it is not what this node last stored; "": it is
 }
@@ -46,7 +48,7 @@ func Promote(c Candidate) (replication.Guarantee, error) {
 	switch {
 	case c.Distrusted != "" && c.Forced != c.Grant:
 		return replication.NoGuarantee, fmt.Errorf("this replica is not promoted automatically, because %s", c.Distrusted)
-	case c.Last < c.Forced, c.Last <= c.Recreated, c.Grant-c.Last >= lock.ForkEpochs, ticket.TermOf(c.Last) != ticket.TermOf(c.Grant):
+	case c.Last < c.Forced, c.Last <= c.Unproven, c.Grant-c.Last >= lock.ForkEpochs, ticket.TermOf(c.Last) != ticket.TermOf(c.Grant):
 		return replication.NoGuarantee, nil // it was not selected from an in-sync set
 	case c.CacheLost:
 		return replication.AllSynced, nil
@@ -62,14 +64,19 @@ func NeedsNewGrant(f *cluster.Facts, openedIn cluster.Epoch) bool {
 
 // WhyHeld returns why a replica must not be overwritten with the data of a source, or "" if it may be. For forced, see Follow.
 func WhyHeld(r, source Replica, forced cluster.Epoch) string {
-	if r.Released || !r.Usable() {
+	switch {
+	case r.Released, !r.Usable() && r.Damaged == nil: // a repair has already passed the gate
+		return ""
+	case r.Damaged != nil && (r.Damaged.Seq > source.Position.Seq || source.History.Last(r.Damaged.Seq) != *r.Damaged):
+		return "it is damaged, and may have writes that the active node does not have"
+	case r.Damaged != nil && len(r.Adopted) == 0:
 		return ""
 	}
 	switch a := Follow("", r, source, forced); {
 	case a.Safe():
 		return ""
 	case len(a.Losses) > 0 && len(a.Losses[0].Adopted) > 0:
-		return "the active node never received the files that were adopted here as volume " + strings.Join(a.Losses[0].Adopted, ", ")
+		return "the active node never received the files that were adopted or left here as volume " + strings.Join(a.Losses[0].Adopted, ", ")
 	case len(a.Losses) == 0 || a.Losses[0].From <= 1:
 		return "it shares no history with the active node"
 	default:
@@ -102,7 +109,12 @@ func TailOf(r, source Replica, from uint64, renumbered cluster.Epoch) Tail {
 	if t.Excludes = source.History[next].Inherited; t.Excludes >= replication.AllSynced && r.History.Last(from).Epoch > renumbered {
 		t.unsynced = ^uint64(0)
 	}
+	before := r.History.Last(from - 1)
 	for _, turn := range r.History[len(r.History.Cut(from))-1:] {
+		if turn.Epoch > before.Epoch && turn.Gen > before.Gen { // a replica that has missed a promotion was not in sync, whatever it recorded
+			turn.Promise = replication.Promise{}
+		}
+		before.Epoch, before.Gen = turn.Epoch, turn.Gen
 		t.Excludes, t.unsynced = min(t.Excludes, turn.Replicated), t.unsynced&turn.SyncVolumes
 	}
 	return t

@@ -40,6 +40,8 @@ type Replica struct {
 	Released bool `json:"released,omitempty"`
 	// Distrusted: why it is not what its node last stored. It is then no evidence either, and only force promotes it.
 	Distrusted string `json:"distrusted,omitempty"`
+	// Damaged: it is inconsistent although no repair has begun, and its files may contain operations up to this position.
+	Damaged *cluster.Position `json:"damaged,omitempty"`
 	// Adopted lists the volumes with files that no operation has created.
 	Adopted []Adoption `json:"adopted,omitempty"`
 

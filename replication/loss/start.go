@@ -8,7 +8,7 @@ import (
 
 // Stored is what a node has on its disks of the volumes that a new spec is about to put into service.
 type Stored struct {
-	Replica          // has no data if the service already has volumes, because the log then knows which replicas are in sync
+	Replica          // is empty if the service already has volumes, because the log then knows which replicas are in sync
 	Missing []string `json:"missing,omitempty"` // volumes that would be created empty
 	Filled  []string `json:"filled,omitempty"`  // volumes that contain files
 }
@@ -55,8 +55,13 @@ func leftBehind(other, first *Stored) (what string, operations uint64) {
 	shared, known := Shared(&other.Replica, &first.Replica)
 	operations = operationsAfter(&other.Replica, shared)
 	switch {
-	case !other.Usable() || other.Released || !known:
-	case first.HasData && !first.Consistent, first.Distrusted != "" && other.Distrusted == "":
+	case other.Released:
+	case !other.Consistent && !other.Preserved && other.HasData:
+		if other.Position.Compare(first.Position) > 0 {
+			return fmt.Sprintf("the incomplete replica on %s has newer writes", other.Node), 0
+		}
+	case !known, !other.Consistent && !other.Preserved:
+	case other.HasData && (first.HasData && !first.Consistent || first.Distrusted != "" && other.Distrusted == ""):
 		return fmt.Sprintf("that replica is incomplete or damaged, unlike the one on %s", other.Node), 0
 	case shared == 0 && len(other.Filled) > 0, len(unshared(&other.Replica, shared)) > 0:
 		return fmt.Sprintf("%s has files that %s never received", other.Node, first.Node), 0

@@ -32,6 +32,8 @@ func TestVolumesStartOnlyFromTheNewestFiles(t *testing.T) {
 		"adopted":          {at(first, 5), at(first, 5, func(s *Stored) { s.Adopted = []Adoption{{"logs", 1}} }), "b has files that a never received"},
 		"in repair":        {at(first, 5, func(s *Stored) { s.Consistent = false }), at(first, 5), "incomplete or damaged"},
 		"distrusted":       {at(first, 5, func(s *Stored) { s.Distrusted = "changed" }), at(first, 5), "incomplete or damaged"},
+		"newer, in repair": {at(first, 5), at(first, 9, func(s *Stored) { s.Consistent = false }), "incomplete replica on b"},
+		"never served":     {at(first, 5), at(nil, 0, func(s *Stored) { s.HasData = false }), "b has files that a never received"},
 		"unreadable":       {at(first, 5), Stored{}, "unknown"},
 		"first unreadable": {Stored{}, at(first, 5), "unknown"},
 	} {

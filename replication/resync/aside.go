@@ -87,6 +87,8 @@ type Set struct {
 	Lost uint64 `json:"lost,omitempty"`
 	// Excludes is the class of writes of which the set is proven to contain none.
 	Excludes replication.Guarantee `json:"excludes,omitempty"`
+	// LeftIn names the removed volumes whose backing directories have required files of this set.
+	LeftIn []string `json:"left_in,omitempty"`
 }
 
 // AsideFile is one inode that the operations touch.
@@ -352,6 +354,9 @@ func (a *aside) checkRoom() error {
 func (a *aside) keep(ctx context.Context, k fileKey, f *AsideFile) error {
 	t := a.tree(k.volume)
 	if t == nil {
+		if a.required(k.volume) && !slices.Contains(a.set.LeftIn, f.Volume) {
+			a.set.LeftIn = append(a.set.LeftIn, f.Volume)
+		}
 		f.Kind = "unknown volume"
 		f.Omitted = "its volume was removed from the service; the file is in that volume's backing directory"
 		return nil

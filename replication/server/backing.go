@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
 	"github.com/hanode/hanode/replication/tree"
@@ -82,7 +83,7 @@ func (s *Start) lost(i int) error {
 	if err != nil {
 		return err
 	}
-	st.Inconsistent, st.Why = true, fmt.Sprintf("volume %s was recreated", s.Volumes[i].Name)
+	st.MarkDamaged(fmt.Sprintf("volume %s was recreated", s.Volumes[i].Name), cluster.Position{})
 	return journal.StoreState(disk.OS{}, first, st)
 }
 
@@ -133,7 +134,7 @@ func (s *Start) loadState(j *journal.Journal, made bool) (journal.State, error) 
 	if errors.Is(err, journal.ErrNoState) {
 		st = journal.State{Cluster: s.Data, Boot: s.Boot, Clean: true}
 		if !made || j.Last().Seq > 0 {
-			st.Inconsistent, st.Why = true, "its `state` file is missing"
+			st.MarkDamaged("its `state` file is missing", cluster.Position{})
 		}
 		return st, journal.StoreState(disk.OS{}, dir, st)
 	}

@@ -162,6 +162,9 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 	if w.h.embedded {
 		cfg.Rest = time.Sleep
 	}
+	if len(s.Volumes) > 1 {
+		cfg.WriteSerials = s.writeSerials
+	}
 	cfg.Intent, cfg.Suspect, cfg.Bounded = w.intent, suspect, w.copying.fetchBounded
 	if !ready.Made { // what is noted there is of a copy that was replaced
 		cfg.Complete = s.keptAge()

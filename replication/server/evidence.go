@@ -1,7 +1,9 @@
 package server
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -23,23 +25,34 @@ const (
 	receiptWait = time.Second
 )
 
-// examine updates the state of a replica that is being opened from its receipt. made: a backing directory was just created.
+// examine updates the state of a replica that is being opened from its receipt and serial numbers. made: a backing directory was just created.
 func (s *Start) examine(st *journal.State, j *journal.Journal, made bool) error {
-	if s.Recreated {
-		st.Recreated = max(st.Recreated, st.Epoch)
-	}
 	if s.Recreated || made || slices.Contains(s.Adopted, s.Volumes[0].Name) { // the receipt belongs to other data
 		if err := os.Remove(s.Receipt); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("cannot delete the receipt of the previous replica: %w", err)
 		}
-		return nil
 	}
-	if r, found := readReceipt(s.Receipt), j.Receipt(st.History); r.Contradicts(found, s.doubts(st)) {
+	st.ID = cmp.Or(st.ID, rand.Text())
+	r, found := readReceipt(s.Receipt), j.Receipt(st)
+	if s.Recreated || s.Receipt != "" && r == (loss.Receipt{}) {
+		st.Unproven = max(st.Unproven, st.Epoch)
+	}
+	older, newer, err := s.compareSerials(st)
+	switch {
+	case err != nil:
+		return err
+	case r.Contradicts(found, s.doubts(st)):
 		st.Distrusted = fmt.Sprintf("it is older than the data that this node had stored (its last operation is %d of epoch %d instead of %d of epoch %d), as after a restore of %s",
 			found.Accepted.Seq, found.Accepted.Epoch, r.Accepted.Seq, r.Accepted.Epoch, s.Volumes[0].Backing)
 		st.Clean, st.Boot = false, ""
+		if newer != "" { // a replay would overwrite it
+			st.MarkDamaged(newer+" is newer than the first volume, which has the journal", r.Accepted)
+		}
+	case older != "" && !made:
+		st.Distrusted = older + " is older than the other volumes, as after a restore of that directory"
+		st.Clean, st.Boot = false, ""
 	}
-	return nil
+	return s.numberNewVolumes(st, made)
 }
 
 // noteAdopted records which volumes have files although the replica has never led or followed.

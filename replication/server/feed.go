@@ -97,9 +97,9 @@ func (w *works) replicaAge(p *stream.Progress) (age time.Duration, known bool) {
 	case p.Reach != nil:
 		return p.Reach.Age(boottime())
 	case w.mayLag(p):
-		return asyncMargin, true
+		return max(asyncMargin, p.Quiet), true
 	}
-	return 0, inSync && (p.Follows || f.Holder.Member == 0 || f.Holder == w.start.Self)
+	return p.Quiet, inSync && (p.Follows || f.Holder.Member == 0 || f.Holder == w.start.Self)
 }
 
 // OrderBookmark writes a bookmark on the active node. Its argument is the name, and its result is a Bookmarked.

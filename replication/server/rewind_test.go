@@ -202,7 +202,7 @@ func TestTheFeedSaysHowCurrentItsReplicaIs(t *testing.T) {
 			}
 		}
 		want(a, time.Now(), false)
-		want(standby, time.Now(), false)
+		want(standby, time.Now().Add(-min(standby.stream.Progress().Quiet, time.Second)), false)
 		b.facts.MaxLag = time.Second
 		b.publish()
 		want(standby, time.Now().Add(-asyncMargin), true)

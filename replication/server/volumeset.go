@@ -10,6 +10,7 @@ import (
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
+	"github.com/hanode/hanode/replication/resync"
 	"github.com/hanode/hanode/replication/tree"
 )
 
@@ -83,7 +84,7 @@ func (w *works) convert(ctx context.Context, st *journal.State, set volumeSet) (
 			}
 		}
 		if err := w.applyJournal(ctx, trees); errors.Is(err, tree.ErrDiverged) {
-			st.Inconsistent, st.Why = true, err.Error()
+			st.MarkDamaged(err.Error(), w.journal.Last())
 		} else if err != nil {
 			return nil, fmt.Errorf("cannot apply the journal before changing the volumes of %s: %w", w.start.Service, err)
 		}
@@ -94,14 +95,23 @@ func (w *works) convert(ctx context.Context, st *journal.State, set volumeSet) (
 		}
 	}
 	if epoch := max(st.Epoch, w.journal.Last().Epoch); epoch != 0 {
-		adopted := slices.DeleteFunc(slices.Clone(set.found), func(name string) bool {
-			return !slices.Contains(w.start.Adopted, name) && !slices.Contains(w.start.Latest, name) || w.treeOf(name).Count() <= 1
-		})
+		adopted := slices.DeleteFunc(slices.Clone(set.found), func(name string) bool { return !w.hasOwnFiles(name) })
 		st.Discard = nil // it named the data of the earlier volumes
 		st.Changes = st.Changes.Add(journal.VolumeChange{Epoch: epoch, Before: namesOf(before), Adopted: adopted}, st.History.Last(w.journal.First()).Epoch)
 	}
 	w.h.log.Info("the set of volumes has changed", "from", namesOf(before), "to", names)
 	return warnings, nil
+}
+
+// hasOwnFiles reports whether a volume that joins the service may have files that exist only on this node. A divergent set that was saved
+// while the volume was removed has left its files in the backing directory.
+func (w *works) hasOwnFiles(volume string) bool {
+	if w.treeOf(volume).Count() <= 1 {
+		return false
+	}
+	sets, err := resync.Summaries(w.asideDir())
+	return err != nil || slices.Contains(w.start.Adopted, volume) || slices.Contains(w.start.Latest, volume) ||
+		slices.ContainsFunc(sets, func(s *resync.Summary) bool { return slices.Contains(s.LeftIn, volume) })
 }
 
 // treeOf returns the tree of a volume of the spec, or nil.

@@ -154,6 +154,6 @@ func TestAdoptedFilesSurviveAPromotionWithoutThem(t *testing.T) {
 	w.force(w.b)
 	w.change(w.b, "logs")
 	w.start(w.a)
-	w.await("the replica on a is held", func() bool { return strings.Contains(w.a.log.String(), "adopted here as volume logs") })
+	w.await("the replica on a is held", func() bool { return strings.Contains(w.a.log.String(), "left here as volume logs") })
 	w.has(w.a, "back-logs/tree/adopted")
 }

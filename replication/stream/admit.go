@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication/insync"
 )
 
@@ -65,16 +66,17 @@ func (s *standbyCopy) admit(src *source, mine, peer *hello) error {
 
 // whyNotSourceLocked refuses a peer regardless of its plan. Such a peer never ends a hold.
 func (s *standbyCopy) whyNotSourceLocked(mine, peer *hello) error {
+	ended := s.followedFactsLocked().Tenure().Place(peer.Epoch) == cluster.Before
 	switch {
 	case s.failed != nil || s.promoted:
 		return refusal{Epoch: s.standby.Epoch(), Why: fmt.Sprintf("this replica cannot accept data at the moment: %v", s.failed), Later: true}
 	case peer.Cluster != s.followedClusterLocked():
 		return refusal{Why: errOtherSite.Error(), Later: true}
 	case !peer.Leads:
-	case s.away != nil && whyApart(peer, mine) != "":
+	case !ended && s.away != nil && whyApart(peer, mine) != "": // a site that was rolled back has an older epoch, too
 		s.holdLocked(whyApart(peer, mine))
 		return errResting{askAgain, s.apart}
-	case s.deposedLocked(peer):
+	case ended || peer.Epoch < s.disk.state.Epoch:
 		return refusal{Epoch: s.standby.Epoch(), Why: fmt.Sprintf("epoch %d is outdated: this member has already seen epoch %d", peer.Epoch, s.standby.Epoch())}
 	}
 	return nil

@@ -21,5 +21,5 @@ func (s *Stream) Receipt() (_ loss.Receipt, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	st := &s.disk.state
-	return s.cfg.Journal.Receipt(st.History), !st.Inconsistent && st.Distrusted == ""
+	return s.cfg.Journal.Receipt(st), !st.Inconsistent && st.Distrusted == ""
 }

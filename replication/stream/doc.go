@@ -126,6 +126,7 @@ type Config struct {
 	Room             func() int64                               // bytes that the journal may keep for another site, beyond its size; nil: none
 	Compare          Comparer                                   // nil: a follower that wants to verify its copy is refused
 	SetAside         func(loss.Tail) error                      // saves these records and the files that they touch as a divergent set; the journal may begin after the first
+	WriteSerials     func(uint64) error                         // stores journal.State.Serial in the further volumes; nil: there are none
 	Explain          func(error) string                         // what people are told of an error of this copy, as how much room its disk has; nil: the error
 	MayRewind        func() bool                                // other replicas may get a patch from this one; nil: they cannot
 	Bulk             func() bool                                // no archive reads the journal, so it may discard the data of large writes; nil: it may not

@@ -1,6 +1,9 @@
 package stream
 
 import (
+	"time"
+
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication"
 )
 
@@ -12,7 +15,8 @@ type Progress struct {
 	Unverified    bool   // all content has to be compared with the active node
 	UncleanAt     uint64 // see journal.State
 	Leads         bool
-	Follows       bool // it is connected to the active node
+	Follows       bool          // it is connected to the active node
+	Quiet         time.Duration // for how long that connection has delivered nothing
 	Reach         *Reach
 }
 
@@ -29,5 +33,8 @@ func (s *Stream) Progress() Progress {
 	p.Applied, p.Last, p.Unverified = c.trees.applied, s.cfg.Journal.Last().Seq, c.dirty
 	p.Consistent = p.Consistent && c.trees.settled && !c.dirty
 	p.Follows, p.Reach = c.source != nil && c.source.begun, c.reachLocked()
+	if p.Follows {
+		p.Quiet = s.cfg.Now().Sub(cluster.Instant(c.source.heard.Load()))
+	}
 	return p
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -29,6 +30,8 @@ type source struct {
 	mode  insync.Mode      // the strictest of its volumes: this copy's may be the ones of the next grant already
 
 	basis insync.Basis // of this replica's hello, on which the source's plan is based
+
+	heard atomic.Int64 // when its latest frame arrived
 
 	// With copyRun.mu held.
 	begun   bool
@@ -153,6 +156,7 @@ func (s *standbyCopy) readOnePassingTurn(ctx context.Context, src *source, wg *s
 	if err != nil {
 		return err
 	}
+	src.heard.Store(int64(s.lately()))
 	if h.typ != frameData && h.typ != frameSync && !src.together() {
 		s.ackRest(src, false) // acceptRecords leaves its acknowledgment to the next frame if that has already arrived
 	}

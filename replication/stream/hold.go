@@ -78,11 +78,6 @@ func (s *standbyCopy) followedFactsLocked() *insync.Facts {
 	return s.active.Facts()
 }
 
-// deposedLocked reports whether a hello comes from a tenure that has ended.
-func (s *standbyCopy) deposedLocked(source *hello) bool {
-	return source.Epoch < s.disk.state.Epoch || s.followedFactsLocked().Tenure().Place(source.Epoch) == cluster.Before
-}
-
 // judgeSourceLocked asks the gate whether this replica may follow an active node. No other session is running, so the answer stays
 // valid for the session that follows.
 func (s *standbyCopy) judgeSourceLocked(source *hello) {
@@ -114,7 +109,7 @@ func (s *standbyCopy) saveTail(from uint64) error {
 	defer s.disk.checkpointing.Unlock()
 	s.mu.Lock()
 	own, source, why := s.atStakeLocked(), s.judged, ""
-	if from < own.JournalFrom {
+	if from < own.JournalFrom && own.Usable() {
 		why = held(loss.WhyHeld(own, (&hello{Origin: own.Origin, History: own.History.Cut(from - 1), Last: from - 1}).asReplica("active"), 0))
 	}
 	// During a repair, the journal has the records of an earlier source.
@@ -142,7 +137,7 @@ func (s *standbyCopy) saveTail(from uint64) error {
 // inheritedLocked asks the gate whether this replica may be promoted, and what it then has of earlier tenures.
 func (s *standbyCopy) inheritedLocked() (replication.Guarantee, error) {
 	facts, st, last := s.active.Facts(), &s.disk.state, s.cfg.Journal.Last()
-	return loss.Promote(loss.Candidate{Grant: facts.Grant, Forced: facts.Forced, Last: last.Epoch, Recreated: st.Recreated,
+	return loss.Promote(loss.Candidate{Grant: facts.Grant, Forced: facts.Forced, Last: last.Epoch, Unproven: st.Unproven,
 		CacheLost: s.dirty || st.UncleanAt > last.Seq, Distrusted: st.Distrusted})
 }
 

@@ -26,6 +26,7 @@ type ownDisk struct {
 	inTrees       func() uint64 // up to where the trees hold everything
 	bulk          bulkPath
 	recent        recent
+	numbered      uint64 // the checkpoint at which the serial number was last raised
 }
 
 // store changes the durable state. Not with mu held.
@@ -112,7 +113,8 @@ func (d *ownDisk) resetJournal(after cluster.Position) error {
 func (d *ownDisk) runCheckpoints(ctx context.Context) {
 	t := time.NewTicker(d.cfg.Checkpoint)
 	defer t.Stop()
-	for {
+	for first := true; ; first = false {
+		d.raiseSerial(first)
 		select {
 		case <-t.C:
 			d.recent.forget() // so that an idle server does not keep the memory
@@ -122,6 +124,22 @@ func (d *ownDisk) runCheckpoints(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+	}
+}
+
+// raiseSerial lets a later start detect a volume that is older than the current checkpoint (D22). A full disk only delays it.
+func (d *ownDisk) raiseSerial(always bool) {
+	d.mu.Lock()
+	next := d.state.Serial + 1
+	d.mu.Unlock()
+	at := d.cfg.Journal.Applied()
+	if d.cfg.WriteSerials == nil || !always && at == d.numbered {
+		return
+	}
+	if err := d.cfg.WriteSerials(next); err != nil {
+		d.cfg.Log.Warn("a restore of a single volume may go unnoticed", "why", err)
+	} else if d.store(func(st *journal.State) { st.Serial = next }) == nil {
+		d.numbered = at
 	}
 }
 

@@ -78,7 +78,9 @@ func (s *standbyCopy) beginResync(ctx context.Context, src *source, st start, la
 // restartAt marks the copy inconsistent and has the redo begin after st.Fork. shorten makes the
 // journal end there. preserved is the result of takeSnapshot. The applier is paused.
 func (s *standbyCopy) restartAt(st start, preserved *journal.Preserved, shorten func() error) error {
-	if err := s.disk.store(func(x *journal.State) { x.Inconsistent, x.Why, x.Preserved = true, "a resync has started", preserved }); err != nil {
+	if err := s.disk.store(func(x *journal.State) {
+		x.Inconsistent, x.Why, x.Preserved, x.Damaged = true, "a resync has started", preserved, nil
+	}); err != nil {
 		return err
 	}
 	for _, v := range s.cfg.Volumes {

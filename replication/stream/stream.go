@@ -105,6 +105,7 @@ func (s *Stream) Shutdown() error {
 	if err := s.cfg.Journal.Sync(); err != nil {
 		return err
 	}
+	s.disk.raiseSerial(false)
 	s.mu.Lock()
 	whole := pos == s.cfg.Journal.Last().Seq && s.copy.trees.settled
 	s.mu.Unlock()

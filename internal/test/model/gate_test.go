@@ -77,7 +77,7 @@ func (m gateModel) describe(w *gateWorld, r *gateReplica, node string) loss.Repl
 		if m.mistake == "current mode" {
 			mode = w.modes[w.epoch]
 		}
-		turn := replication.Turn{Epoch: cluster.Epoch(rec.epoch), Gen: 1, First: uint64(i) + 1, Promise: insync.PromiseOf([]insync.Mode{mode})}
+		turn := replication.Turn{Epoch: cluster.Epoch(rec.epoch), Gen: cluster.Generation(rec.epoch), First: uint64(i) + 1, Promise: insync.PromiseOf([]insync.Mode{mode})}
 		turn.Inherited = w.inherited[rec.epoch]
 		out.History = out.History.Append(turn)
 	}
@@ -102,7 +102,7 @@ func (m gateModel) promote(w *gateWorld, i uint8, mode insync.Mode) {
 	w.holder, w.serving, w.connected, w.delayed, r.inSync, w.replicas[1-i].inSync = i, false, false, gatePlan{}, true, false
 	own := m.describe(w, r, "")
 	c := loss.Candidate{Grant: cluster.Epoch(w.epoch), Forced: cluster.Epoch(w.forced), Last: own.Position.Epoch,
-		Recreated: cluster.Epoch(r.recreated), CacheLost: r.cacheLost && m.mistake != "power loss forgotten", Distrusted: own.Distrusted}
+		Unproven: cluster.Epoch(r.recreated), CacheLost: r.cacheLost && m.mistake != "power loss forgotten", Distrusted: own.Distrusted}
 	if m.mistake == "earlier force forgotten" && w.forced != w.epoch {
 		c.Forced = 0
 	}
