@@ -18,6 +18,7 @@ func (s *State) Apply(index uint64, c *Command) (Outcome, error) {
 	}
 	if o.Result == lock.Accepted {
 		s.followRewind(index, c, &o)
+		s.deriveFromSpec(index, c)
 	}
 	o.Index = index
 	s.LogTime = max(s.LogTime, c.At)

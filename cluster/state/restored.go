@@ -98,6 +98,10 @@ func (s *State) restored(r *Restored) Outcome {
 		v := Service{Name: old.Name, Lock: lock.Service{Epoch: old.Epoch + forkEpochs, Gen: old.Gen + 1}, Stopped: true, StoppedBy: fmt.Sprintf("restore of cluster %.8s", r.From)}
 		v.Lock.Ticket, v.MAC, v.VRID = old.Ticket, old.MAC, old.VRID
 		v.Lock.Ticket.Recover()
+		if spec := s.compiled.Service(old.Name); s.FeatureLevel >= cluster.LevelEvidence && spec != nil && len(spec.Volumes) > 0 {
+			// The volumes of the old cluster count as added and removed, so the node that the service starts from does not create empty ones.
+			v.Files = 2
+		}
 		s.LastService++
 		v.No = cluster.ServiceNo(s.LastService)
 		if s.compiled.Service(old.Name) == nil {
@@ -107,4 +111,22 @@ func (s *State) restored(r *Restored) Outcome {
 		s.Services = append(s.Services, v)
 	}
 	return Outcome{}
+}
+
+// AwaitsFirstStart reports whether the service has not been active since its cluster was restored. Its in-sync set then only
+// names the node that it is to start from, whose data nobody has examined.
+func (v *Service) AwaitsFirstStart() bool {
+	return v.Lock.Epoch >= forkEpochs && v.Lock.Holder.Node == 0 && v.Files > 1
+}
+
+// deriveFromSpec builds the records that specApply builds, for a spec that came from a backup. It also runs when the feature
+// level is raised, which repairs a cluster that an older version has restored.
+func (s *State) deriveFromSpec(index uint64, c *Command) {
+	if s.FeatureLevel < cluster.LevelEvidence || c.Init == nil && c.Level == nil {
+		return
+	}
+	for i := range s.Services {
+		v := &s.Services[i]
+		s.defineJobs(index, c.At, v, s.compiled.Service(v.Name))
+	}
 }

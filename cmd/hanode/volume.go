@@ -37,7 +37,10 @@ degraded state.`),
 		volumeOrderCmd(e, api.VolumeAdopt, "Convert an existing directory to a volume in place",
 			`Renames an existing directory so that it becomes the backing directory of a volume. No data is
 copied. Run the command on the service's first node before you add the volume to the spec. No
-process may have files open in the directory.`),
+process may have files open in the directory.
+
+After "hanode restore" on a new machine, the command provides the files of a volume that is already
+in the spec.`),
 		volumeOrderCmd(e, api.VolumeRelease, "Convert a volume back to a plain directory",
 			`Renames a volume's backing directory to its former mount point on one node. Remove the volume from
 the spec first. Other nodes keep their replicas.`),
@@ -50,7 +53,7 @@ func divergentCmd(e *env) *cobra.Command {
 		divergentOrderCmd(e, api.VolumeDiff, "diff SERVICE/VOLUME SET", 2, "Compare a divergent set with the current volume"),
 		divergentOrderCmd(e, api.VolumeRestore, "restore SERVICE/VOLUME SET FILE", 3, "Extract a file from a divergent set to a directory on the same node"),
 		divergentMergeCmd(e),
-		divergentOrderCmd(e, api.VolumeDiscard, "discard SERVICE/VOLUME SET", 2, "Delete a divergent set permanently"))
+		divergentOrderCmd(e, api.VolumeDiscard, "discard SERVICE/VOLUME SET", 2, "Delete a volume's files from a divergent set permanently"))
 }
 
 func divergentOrderCmd(e *env, action, use string, words int, short string) *cobra.Command {
@@ -72,6 +75,10 @@ func divergentOrderCmd(e *env, action, use string, words int, short string) *cob
 		for _, released := range []string{"plan", "yes", "reason"} { // they have no effect on a command that only reads
 			cmd.Flags().Lookup(released).Hidden = true
 		}
+	}
+	if action == api.VolumeDiscard {
+		cmd.Long = `Deletes the files of one volume from a divergent set. The set keeps the files of the service's other
+volumes, and is deleted with the last of them. To delete the whole set, specify only SERVICE.`
 	}
 	if action == api.VolumeRestore {
 		cmd.Flags().StringVar(&o.dir, "to", "", "destination directory or new file")
@@ -119,6 +126,11 @@ func volumeOrderCmd(e *env, action, short, long string) *cobra.Command {
 		Args:              cli.Args("SERVICE/VOLUME"),
 		ValidArgsFunction: e.completeServices,
 		RunE:              cli.Run(func(ctx context.Context, args []string) error { return runVolume(ctx, e, action, args[0], o) }),
+	}
+	switch action {
+	case api.VolumeResync, api.VolumeReplace, api.VolumeDisconnect, api.VolumeConnect:
+		cmd.Use, cmd.Args, cmd.Example = action+" SERVICE", cli.Args("SERVICE"), "  hanode volume "+action+" db --node b"
+		cmd.Long += "\n\nThe command applies to all volumes of the service. If there is only one, you can write SERVICE/VOLUME."
 	}
 	whose := "`NODE` of the replica (default: the node that receives the command)"
 	if action == api.VolumeVerify {

@@ -86,11 +86,11 @@ var (
 		Text: "the resync of {object} has paused because there is not enough disk space to keep this replica " +
 			"promotable: {space}. The replica keeps its last consistent state, which falls further behind",
 		Remedy: "free up space on that disk, and the resync will continue; or discard the old state and copy " +
-			"everything again with hanode volume replace {object}/{volume} --node {node}",
+			"everything again with hanode volume replace {object} --node {node}",
 		Section: SiteSection,
 		Meaning: "A replica at the second site does not have enough disk space to " +
 			"[stay promotable during its resync](../internals/replication.md#a-replica-in-repair-stays-promotable). " +
 			"It keeps its last consistent state, which falls further behind.",
 		Action: "Free up disk space there, and the resync continues. Alternatively, discard that state with " +
-			"`hanode volume replace SERVICE/VOLUME --node NODE`."})
+			"`hanode volume replace SERVICE --node NODE`."})
 )

@@ -19,7 +19,7 @@ var (
 			"replica is in sync, and otherwise restarts on the same node.",
 		Action: "Fix the reported problem. If the " +
 			"[disk is full](../troubleshooting/storage-failures.md#a-volumes-disk-is-full), free up space. After " +
-			"losing a disk, run `hanode volume replace SERVICE/VOLUME --node NODE`.",
+			"losing a disk, run `hanode volume replace SERVICE --node NODE`.",
 		Clears: "When the replica is back in service"})
 	CopyFailed = variant(DiskFailed,
 		"the replica of {object} on this node has failed: {why}",

@@ -105,7 +105,7 @@ var (
 			{Name: VolumeDiff, Summary: "Compares `set` with the volume."},
 			{Name: VolumeRestore, Strict: true, Summary: "Copies `file` from `set` to `dir`."},
 			{Name: VolumeMerge, Confirm: ConfirmRequired, Strict: true, Summary: "Merges `set` into the volume."},
-			{Name: VolumeDiscard, Confirm: ConfirmTyped, Strict: true, Summary: "Permanently deletes `set`."},
+			{Name: VolumeDiscard, Confirm: ConfirmTyped, Strict: true, Summary: "Permanently deletes the files of `volume` from `set`, or the whole set if `volume` is empty."},
 			{Name: VolumeRead, Summary: "Reads part of a set. Nodes use it during a merge."},
 		}},
 		func(r VolumeRequest) []string { return []string{r.Service} })

@@ -79,6 +79,8 @@ type AsideSet struct {
 	Omitted      int             `json:"omitted"` // files whose content was not kept
 	Files        List[AsideFile] `json:"files"`
 
+	Volumes []string `json:"volumes,omitempty"` // those that have files in the set; older versions report none
+
 	FileCount  int   `json:"file_count"`
 	NextCursor int64 `json:"next_cursor,omitempty"` // Files is incomplete: see SetPage
 	// LostOperations counts operations after the fork that the journal no longer had. They are not

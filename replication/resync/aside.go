@@ -468,20 +468,25 @@ func kindText(typ uint32) string {
 	return "device"
 }
 
+// encode returns the content of the listing.
+func (s *Set) encode() ([]byte, error) {
+	b, err := json.MarshalIndent(s, "", "  ")
+	b = append(b, '\n')
+	return fmt.Appendf(nil, "%s%08x\n%s", listingHead, crc32.Checksum(b, castagnoli), b), err
+}
+
 // finish writes the listing and gives the set its name, durably.
 func (a *aside) finish() error {
-	b, err := json.MarshalIndent(&a.set, "", "  ")
+	listing, err := a.set.encode()
 	if err != nil {
 		return err
 	}
-	b = append(b, '\n')
-	head := fmt.Sprintf("%s%08x\n", listingHead, crc32.Checksum(b, castagnoli))
 	out, err := os.OpenFile(filepath.Join(a.dir, listingName), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	defer out.Close()
-	if _, err := out.WriteString(head + string(b)); err != nil {
+	if _, err := out.Write(listing); err != nil {
 		return err
 	}
 	if err := out.Sync(); err != nil {

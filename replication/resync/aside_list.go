@@ -20,6 +20,7 @@ const PageSize = 256 << 10
 // Summary describes a set without holding its files in memory: Files is nil.
 type Summary struct {
 	Set
+	Volumes   []string // those that have files in the set
 	FileCount int
 	First     int64 // cursor of the first file; 0 if there is none
 
@@ -28,7 +29,7 @@ type Summary struct {
 	stat    os.FileInfo
 }
 
-// summaries caches a *Summary for the path of each listing. A listing never changes.
+// summaries caches a *Summary for the path of each listing.
 var summaries sync.Map
 
 // Summaries describes the sets in a directory, oldest first. A damaged listing is an error.
@@ -135,9 +136,13 @@ func (s *Summary) countFiles(dec *json.Decoder, start int64) error {
 		return err
 	}
 	first := start + dec.InputOffset()
-	for file := new(json.RawMessage); dec.More(); s.FileCount++ {
-		if err := dec.Decode(file); err != nil {
+	for ; dec.More(); s.FileCount++ {
+		var file struct{ Volume string }
+		if err := dec.Decode(&file); err != nil {
 			return err
+		}
+		if !slices.Contains(s.Volumes, file.Volume) {
+			s.Volumes = append(s.Volumes, file.Volume)
 		}
 		s.First, s.end = first, start+dec.InputOffset()
 	}

@@ -21,10 +21,16 @@ import (
 // asideDir is where the service keeps what was set aside.
 func (w *works) asideDir() string { return filepath.Join(w.start.Volumes[0].Backing, "divergent") }
 
-// asides is what is known of the sets. A listing does not change: each is read once.
+// asides is what is known of the sets. Each listing is read once, and again after forget.
 type asides struct {
 	mu  sync.Mutex
 	all map[string]Aside
+}
+
+func (a *asides) forget(set string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	delete(a.all, set)
 }
 
 func (a *asides) list(dir string) (out []Aside) {
@@ -122,7 +128,8 @@ func (w *works) divergent(ctx context.Context, o Order) (json.RawMessage, error)
 		}
 		v, err = resync.Restore(ctx, w.asideDir(), d.Set, d.File, d.To)
 	case "divergent-discard":
-		err = resync.Discard(w.asideDir(), d.Set)
+		err = resync.DiscardVolume(w.asideDir(), d.Set, o.Volume)
+		w.asides.forget(d.Set)
 	default:
 		return nil, fmt.Errorf("this version does not support the volume operation %q", o.What)
 	}

@@ -71,7 +71,7 @@ func custom() map[string]Action {
 		"connect":    {"Connect", "volume connect {service} --node {node}", onVolume(api.VolumeConnect)},
 		"disconnect": {"Disconnect", "volume disconnect {service} --node {node}", onVolume(api.VolumeDisconnect)},
 		"replace":    {"Replace", "volume replace {service} --node {node}", onVolume(api.VolumeReplace)},
-		"discard":    {"Discard", "volume divergent discard {service}/{volume} {set} --node {node}", onVolume(api.VolumeDiscard)},
+		"discard":    {"Discard", "volume divergent discard {service} {set} --node {node}", onVolume(api.VolumeDiscard)},
 
 		"drill":      {"Run a drill", "drill run {service} --at {when} --node {node}", send(api.OpDrillRun, Call.drill)},
 		"drill-stop": {"Stop the drill", "drill stop {service}", send(api.OpDrillStop, Call.stopDrill)},

@@ -331,7 +331,7 @@ func dataPage(name string) *page {
 		}
 		for _, volume := range v.Volumes {
 			for _, set := range volume.SetAside {
-				c.actions = append(c.actions, form("discard", "service", name, "volume", volume.Name, "set", set.Set, "node", set.Member))
+				c.actions = append(c.actions, form("discard", "service", name, "set", set.Set, "node", set.Member))
 			}
 		}
 		return c

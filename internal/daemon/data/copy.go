@@ -207,6 +207,9 @@ func (v *Copy) Run(ctx context.Context) {
 			v.Member.Step(decide.Replica{Service: v.No, Copy: cluster.Copy{Member: self, Failed: err.Error()}})
 			v.reportReplica()
 			wait = min(max(2*wait, 250*time.Millisecond), 10*time.Second)
+			if v.awaitFiles(ctx, err) {
+				wait = 0
+			}
 			continue
 		}
 		v.Clear(alarm.Volume, v.Service)
@@ -246,6 +249,9 @@ func (v *Copy) watch(ctx context.Context, srv *server.Server) (again, ordered bo
 
 func (v *Copy) launch(ctx context.Context) (*server.Server, error) {
 	if err := v.wait(ctx, func() bool { return v.facts.HasData && v.facts.Self.Inc != 0 && !v.held }); err != nil {
+		return nil, err
+	}
+	if err := v.checkFiles(); err != nil {
 		return nil, err
 	}
 	v.mu.Lock()

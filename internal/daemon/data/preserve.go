@@ -34,7 +34,7 @@ func (v *Copy) watchRepairSpace(ctx context.Context) {
 			continue
 		}
 		node := v.Dir.Identity.Name
-		v.Raise(alarm.ResyncNoSpace, v.Service, st.RepairWaits, st.Volumes[0].Name, node)
+		v.Raise(alarm.ResyncNoSpace, v.Service, st.RepairWaits, node)
 		if time.Since(since) < spaceGrace || v.Inventory == nil || !siteHasAnother(v.Inventory(ctx, v.Service), node) {
 			continue
 		}

@@ -58,11 +58,11 @@ func PointFree(sv *cluster.ServiceSpec, v *cluster.VolumeSpec, self string, begi
 		return because(what, fmt.Sprintf("a volume with the image layout starts empty. On %s, run mv -T %s %s, and apply the spec again. "+
 			"To keep the files, run cp -a %[3]s/. %[2]s/ there when the service is active", self, v.Path, old))
 	}
-	return because(what, fmt.Sprintf("to keep these files in the volume, run this on %s: %s; then apply the spec again. To start with an empty volume, move the files elsewhere", self, adoptLine(sv.Name, v)))
+	return because(what, fmt.Sprintf("to keep these files in the volume, run this on %s: %s; then apply the spec again. To start with an empty volume, move the files elsewhere", self, AdoptLine(sv.Name, v)))
 }
 
-// adoptLine is the command that makes the directory at a volume's path that volume.
-func adoptLine(service string, v *cluster.VolumeSpec) string {
+// AdoptLine is the command that makes the directory at a volume's path that volume.
+func AdoptLine(service string, v *cluster.VolumeSpec) string {
 	line := fmt.Sprintf("hanode volume adopt %s/%s --from %s", service, v.Name, v.Path)
 	if v.Backing != Besides(v.Path) {
 		line += " --backing " + v.Backing
@@ -155,16 +155,33 @@ func Misfit(sv *cluster.ServiceSpec, data string) []spec.Problem {
 	st, _ := journal.LoadState(disk.OS{}, FirstBacking(sv), data) // without a state, no volume is renumbered
 	for i, v := range sv.Volumes {
 		want := journal.Header{Cluster: data, Service: sv.Name, Volume: v.Name, Number: uint8(i + 1)}
-		if have, err := journal.ReadHeader(disk.OS{}, v.Backing); err == nil && len(st.Volumes) > 0 && want.Renumbers(have) {
+		have, err := journal.ReadHeader(disk.OS{}, v.Backing)
+		if err != nil || have == want || len(st.Volumes) > 0 && want.Renumbers(have) {
 			continue
 		}
-		err := journal.CheckHeader(disk.OS{}, v.Backing, want)
-		if foreign := (*journal.Foreign)(nil); errors.As(err, &foreign) {
-			remedy := fmt.Sprintf("restore all volume blocks in their original order, or release this replica first: hanode volume release %s/%s", sv.Name, v.Name)
-			if h, err := journal.ReadHeader(disk.OS{}, v.Backing); err == nil && h.Cluster != data { // no order of this cluster reaches it
-				remedy = fmt.Sprintf("run mv %s %s.other; you can later copy the files from its `tree` directory into the volume", v.Backing, v.Backing)
-			}
-			out = append(out, spec.Problem{Service: sv.Name, Where: fmt.Sprintf("volume %q", v.Name), What: err.Error(), Remedy: remedy})
+		p := spec.Problem{Service: sv.Name, Where: fmt.Sprintf("volume %q", v.Name), What: fmt.Sprintf("%s contains %v", v.Backing, have)}
+		switch name := have.Service + "/" + have.Volume; {
+		case have.Cluster != data: // no command of this cluster reaches it
+			p.Remedy = fmt.Sprintf("run mv %s %s.other; you can later copy the files from its `tree` directory into the volume", v.Backing, v.Backing)
+		case have.Service == sv.Name && have.Volume == v.Name:
+			p.Remedy = fmt.Sprintf("restore all volume blocks in their original order, with this one at position %d, or release this replica first: hanode volume release %s", have.Number, name)
+		default:
+			p.Remedy = fmt.Sprintf("keep the name %s, or choose another path. To rename the volume, first apply a spec that has neither name, and run hanode volume release %[1]s on each node. "+
+				"Then run this on the node that was last active: %s", name, AdoptLine(sv.Name, &v))
+		}
+		out = append(out, p)
+	}
+	return out
+}
+
+// Relocated finds the volumes that return to the spec with another backing directory, and would start empty next to their files.
+// current names the volumes that the service has now.
+func Relocated(sv *cluster.ServiceSpec, k *Kept, current []string) (out []spec.Problem) {
+	for _, v := range sv.Volumes {
+		if had, ok := k.Had[v.Name]; ok && !had.Adopted && !slices.Contains(current, v.Name) && Exists(had.Backing) && !Exists(v.Backing) {
+			out = append(out, spec.Problem{Service: sv.Name, Where: fmt.Sprintf("volume %q", v.Name),
+				What:   fmt.Sprintf("its files are in %s, but this spec would create an empty volume in %s", had.Backing, v.Backing),
+				Remedy: fmt.Sprintf("set backing = %q to keep using them. To start with an empty volume, first run hanode volume release %s/%s on that node", had.Backing, sv.Name, v.Name)})
 		}
 	}
 	return out

@@ -142,7 +142,7 @@ func TestTheRemedyForAReplicaDependsOnItsOrigin(t *testing.T) {
 	wantProblem(t, Unmakeable(sv, new(Kept), "a", 2, true), "but not on this node")
 	wantProblem(t, Unmakeable(sv, &Kept{Files: 1, Made: []string{backing}}, "a", 2, true), "a different file system")
 	must(t, journal.WriteHeader(disk.OS{}, backing, journal.Header{Cluster: "c", Service: "db", Volume: "logs", Number: 1}))
-	wantProblem(t, Misfit(sv, "c"), "original order")
+	wantProblem(t, Misfit(sv, "c"), "hanode volume release db/logs")
 	wantProblem(t, Misfit(sv, "other"), "run mv")
 	if got := DiskAt(backing + "/new/dir"); got != DiskAt(backing) || got == "unknown" || DiskAt(backing+"/header/x") != "unknown" {
 		t.Errorf("the file system of a new directory is %s", got)

@@ -50,7 +50,7 @@ func (b *Runner) backup(ctx context.Context, r *run) (*sandbox.Result, error) {
 	}
 	r.step("running " + block.Exec[0])
 	result, err := b.runChild(ctx, r, sandbox.StageBackup, input, backupGrace)
-	if m.Err() != nil { // the program may have ignored its read errors
+	if m.Close(); m.Err() != nil { // the program may have ignored its read errors
 		return nil, snapshotClosed(m)
 	}
 	if lines := r.output.Lines(); err == nil && !result.Passed && len(lines) > 0 {
@@ -123,6 +123,7 @@ func (b *Runner) drill(ctx context.Context, r *run) (*sandbox.Result, error) {
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, c.Timeout+lostAfter/2, fmt.Errorf("it did not finish within %v", c.Timeout))
 	defer cancel()
+	var mounts []*recorder.Mount
 	for i := range r.services {
 		sv := &r.services[i]
 		var paths map[string]string
@@ -132,7 +133,7 @@ func (b *Runner) drill(ctx context.Context, r *run) (*sandbox.Result, error) {
 				return nil, err
 			}
 			defer m.Close()
-			paths = m.Paths
+			paths, mounts = m.Paths, append(mounts, m)
 		}
 		for _, v := range sv.Volumes {
 			if dir := r.from[v.Name]; sv == own && dir != "" {
@@ -154,6 +155,11 @@ func (b *Runner) drill(ctx context.Context, r *run) (*sandbox.Result, error) {
 	result, err := b.runChild(ctx, r, sandbox.StageRun, c, 0)
 	if err != nil {
 		return nil, err
+	}
+	for _, m := range mounts {
+		if m.Close(); m.Err() != nil { // the service may have ignored its read errors
+			return nil, snapshotClosed(m)
+		}
 	}
 	r.report.Checks, r.report.Output, r.report.Untested = result.Checks, result.Output, result.Untested
 	if !result.Began.IsZero() {

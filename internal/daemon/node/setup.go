@@ -14,6 +14,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/daemon/data"
+	"github.com/hanode/hanode/internal/daemon/disks"
 	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/daemon/operate"
@@ -147,7 +148,8 @@ func Restore(_ context.Context, o api.RestoreOptions, _ api.Progress) (*api.Rest
 		return nil, notMade(err)
 	}
 	out := new(api.RestoreResult)
-	if out.Risk, out.Warnings = inventory.RestoreRisk(old, o.Name); o.Plan {
+	out.Risk, out.Warnings = inventory.RestoreRisk(old, o.Name)
+	if out.Warnings = append(out.Warnings, disks.MissingAfterRestore(old.Compiled(), o.Name)...); o.Plan {
 		return out, nil
 	}
 	id, from, err := member.Restore(member.RestoreOptions{File: o.File, InitOptions: member.InitOptions{Dir: o.DataDir, Name: o.Name, Site: cmp.Or(o.Site, "default"), Advertise: o.Advertise, Links: o.Links, ReachedAt: o.ReachedAt}})

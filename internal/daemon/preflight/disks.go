@@ -61,6 +61,8 @@ func (b *Checker) unfit(next *cluster.Spec, self string) []spec.Problem {
 		if err == nil || errors.Is(err, os.ErrNotExist) {
 			files, begins := b.filesOf(sv, self)
 			out = append(out, disks.Misadopted(sv, &k)...)
+			now, _ := status.DataOf(b.Cluster.Snapshot(), sv.Name) // a new service has no volumes
+			out = append(out, disks.Relocated(sv, &k, cluster.VolumeNames(now.Spec.Volumes))...)
 			out = append(out, b.unfitAdditions(sv, &k)...)
 			out = append(out, disks.Unmakeable(sv, &k, self, files, begins)...)
 		}

@@ -43,6 +43,17 @@ type Data struct {
 	Epoch   cluster.Epoch
 	Stopped bool
 	Names   map[cluster.MemberNo]string
+
+	Files    uint32 // see state.Service
+	Restored bool   // see state.Service.AwaitsFirstStart
+}
+
+// ShownInSync returns the nodes that may be reported as in sync.
+func (d *Data) ShownInSync() []string {
+	if d.Restored {
+		return nil
+	}
+	return d.InSync
 }
 
 // DataOf returns what the log says about a service's data.
@@ -60,7 +71,7 @@ func DataOf(c *snapshot.Snapshot, service string) (Data, error) {
 
 func describeData(c *snapshot.Snapshot, st *state.State, s *state.Service) Data {
 	d := Data{Spec: *st.Compiled().Service(s.Name), Epoch: s.Lock.Epoch, Stopped: s.Stopped, Self: st.MemberName(c.Self()), SelfIn: s.Lock.InSync.Has(c.Self()),
-		Names: map[cluster.MemberNo]string{}}
+		Names: map[cluster.MemberNo]string{}, Files: s.Files, Restored: s.AwaitsFirstStart()}
 	for i := range st.Members {
 		d.Names[st.Members[i].No] = st.Members[i].Name
 	}
@@ -80,7 +91,7 @@ func inSyncNames(st *state.State, s *state.Service) (names []string) {
 
 // addInSync adds the in-sync set from the log, which every member has, whether or not it stores a replica.
 func addInSync(st *state.State, s *state.Service, out *api.Service) {
-	if !s.Lock.Data || out.State == api.StateAway {
+	if !s.Lock.Data || out.State == api.StateAway || s.AwaitsFirstStart() {
 		return
 	}
 	out.InSync = inSyncNames(st, s)
@@ -136,7 +147,7 @@ func volumesOf(snap *snapshot.Snapshot, out *api.Service, own *replicaReport) {
 // CopyOf words one copy: what the log says, and what the active's server sees or the own one does.
 func CopyOf(d *Data, st *server.Status, name string) api.Copy {
 	c := api.Copy{Member: name, State: "unknown", EtaMs: -1}
-	if name == d.Active || slices.Contains(d.InSync, name) {
+	if name == d.Active || slices.Contains(d.ShownInSync(), name) {
 		c.State = "all"
 		return c
 	}

@@ -139,8 +139,8 @@ func TestTopologiesChangeVolumes(t *testing.T) {
 		d.changesTo(nodeA, "", "data", "wal", "logs")
 		d.movesTo(nodeB)
 	})
-	d.tells(nodeB, d.specWith(nodeB, "wal", "logs"), api.ExitRefused, "must remain the first volume")
-	d.tells(nodeB, d.specWith(nodeB, "data", "logs", "wal"), api.ExitRefused, "cannot be reordered")
+	d.tells(nodeB, d.specWith(nodeB, "wal", "logs"), api.ExitRefused, "cannot be removed")
+	d.tells(nodeB, d.specWith(nodeB, "data", "logs", "wal"), 0, "no changes")
 	d.adopts(nodeA, "stray")
 	d.tells(nodeB, d.specWith(nodeB, "data", "wal", "logs", "stray")+" || echo refused", 0, "hanode switchover db --to a first")
 

@@ -27,6 +27,7 @@ type Deps struct {
 	Commits   committer
 	Peers     peerDirectory
 	Replicas  replicaSurveyor
+	Points    pointCatalog
 	Reporter  reporter
 	Preflight machineChecker
 	Verifier  moveVerifier
@@ -56,6 +57,10 @@ type replicaSurveyor interface {
 	MoveRisk(ctx context.Context, moves ...inventory.Move) api.Risk
 	ServicesWithReplica(match func(loss.Replica) bool) []string
 	StopWarnings(ctx context.Context, services ...string) (warnings []string)
+}
+
+type pointCatalog interface {
+	Archives(ctx context.Context, service string) (*api.Archives, error)
 }
 
 type reporter interface {

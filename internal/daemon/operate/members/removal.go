@@ -27,6 +27,9 @@ func (b *Handlers) assessRemoval(ctx context.Context, what, name string) removal
 	services := b.Replicas.ServicesWithReplica(func(k loss.Replica) bool { return k.Node == name })
 	for _, inv := range b.Replicas.Inventories(ctx, services) {
 		answer := r.Assess(inv, loss.Action{Kind: loss.Remove, Nodes: []string{name}})
+		if archives, err := b.Points.Archives(ctx, inv.Service); err == nil { // otherwise the service has no rewind block
+			r.AssessArchives(archives, name)
+		}
 		if warning := b.stranded(&inv, answer, name); warning != "" {
 			r.warnings = append(r.warnings, warning)
 		}

@@ -46,7 +46,7 @@ func newRig(t *testing.T) *rig {
 	c := daemontest.New(t, daemontest.Config{Spec: daemontest.DB})
 	c.Grant("db", "a")
 	r := &rig{Cluster: c, ctx: t.Context(), order: api.Order{Who: "alice"}, statuses: []api.Status{{}}}
-	r.h = &Handlers{Deps{Self: "a", RootCert: new(x509.Certificate), Cluster: c, News: c, Commits: c.Commits, Peers: c.Peers, Replicas: r,
+	r.h = &Handlers{Deps{Self: "a", RootCert: new(x509.Certificate), Cluster: c, News: c, Commits: c.Commits, Peers: c.Peers, Replicas: r, Points: r,
 		Reporter: r, Preflight: r, Verifier: r, Services: r, Member: r, Mesh: r, Raft: r,
 		End: func(restart bool) { _ = r.call("End", restart) }}}
 	return r
@@ -90,6 +90,8 @@ func (r *rig) Inventories(context.Context, []string) []loss.Inventory {
 	}
 	return []loss.Inventory{inv}
 }
+
+func (r *rig) Archives(context.Context, string) (*api.Archives, error) { return new(api.Archives), nil }
 
 func (r *rig) MoveRisk(_ context.Context, moves ...inventory.Move) api.Risk {
 	return api.Risk{Text: show(moves)}

@@ -59,7 +59,11 @@ func (b *Handlers) Force(ctx context.Context, r api.ForceRequest, _ api.Progress
 	cmd.Grant = lock.Grant{Epoch: s.Lock.Epoch, To: lock.Holder{Node: to.No, Inc: c.State().Group.Admission(to.No).Inc}, TTL: c.State().Timing().TTL}
 	cmd.Off = old == "" || old == r.To || slices.Contains(r.VerifiedOff, old) // nobody but the target has the lease: it may take up what it has refused
 	risk := forceRisk(c.State(), s, to.No, time.Now())
-	plan := forcePlan(&r, old, risk, b.Replicas.Inventory(ctx, r.Service))
+	inv := b.Replicas.Inventory(ctx, r.Service)
+	if target := inv.Find(r.To); s.AwaitsFirstStart() && target != nil && !target.HasData {
+		return nil, api.Refusal(what, r.To+" has no usable data of the service", "run hanode service start "+r.Service+", which says how to provide any missing files")
+	}
+	plan := forcePlan(&r, old, risk, inv)
 	if r.Plan {
 		return &api.Outcome{Service: r.Service, Plan: b.Commits.Based(plan)}, nil
 	}

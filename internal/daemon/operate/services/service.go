@@ -239,6 +239,11 @@ func (b *Handlers) Desire(ctx context.Context, o api.Order, service, want string
 	if t.No == 0 {
 		return nil, api.NoService(service)
 	}
+	if want == "run" {
+		if err := b.checkRestored(ctx, service); err != nil {
+			return nil, err
+		}
+	}
 	var on []string // who serves it
 	switch {
 	case t.Stopped:

@@ -33,8 +33,9 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 	if file == "" {
 		file = "spec.hcl"
 	}
-	r.Text = in.withAway(&r)
-	next, ds := in.parse(file, r.Text)
+	written := in.withAway(&r) // problems are shown at the lines of this text
+	next, text, ds := in.parseOrdered(file, written)
+	r.Text = text
 	if len(ds) > 0 {
 		return nil, invalid(ds)
 	}
@@ -110,7 +111,7 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 		problems, warnings = refused, append(warnings, warned...)
 	}
 	if len(problems) > 0 {
-		return nil, unusable(file, r.Text, problems)
+		return nil, unusable(file, written, problems)
 	}
 	for _, w := range warnings {
 		plan.Warnings = append(plan.Warnings, warningLine(w))
@@ -160,7 +161,7 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 	if err != nil {
 		return nil, err
 	}
-	return &api.Outcome{Text: strings.Join(append([]string{fmt.Sprintf("spec version %d is in effect", o.Version)}, notes...), ". Note: "), Spec: o.Version, Decision: api.DecisionID(o.Decision), Problems: placed(file, r.Text, warnings, "warning"), Next: []string{"hanode status"}}, nil
+	return &api.Outcome{Text: strings.Join(append([]string{fmt.Sprintf("spec version %d is in effect", o.Version)}, notes...), ". Note: "), Spec: o.Version, Decision: api.DecisionID(o.Decision), Problems: placed(file, written, warnings, "warning"), Next: []string{"hanode status"}}, nil
 }
 
 // inForce is what a new spec is compared with.
@@ -262,8 +263,9 @@ func refusedChange(c spec.Change, all []spec.Change, remove []string) error {
 		return api.Refusal("apply refused", fmt.Sprintf("the new spec does not contain the existing %s %s", what, strings.Join(missing, ", ")),
 			"to delete "+them+", repeat the command with --remove "+strings.Join(missing, " --remove "))
 	}
-	return api.Refusal("apply refused", fmt.Sprintf("service %s: %s cannot be changed from %s to %s while the service exists", c.Service, c.Key, c.Old, c.New),
-		"remove the service first: hanode apply --remove "+c.Service+" FILE")
+	// checkLayouts has refused the only other key of this class.
+	return api.Refusal("apply refused", fmt.Sprintf("service %s: %s cannot be changed from %s to %s, because that directory contains the volume's files. By default, it is derived from path", c.Service, c.Key, c.Old, c.New),
+		"to change only the mount point, set backing = "+c.Old+" in the volume block. To move the files, "+readopt)
 }
 
 func invalid(ds spec.Diagnostics) error {

@@ -11,7 +11,7 @@ import (
 func withVolumes(names string) *cluster.ServiceSpec {
 	sv := &cluster.ServiceSpec{Name: "db"}
 	for _, v := range strings.Fields(names) {
-		sv.Volumes = append(sv.Volumes, cluster.VolumeSpec{Name: v})
+		sv.Volumes = append(sv.Volumes, cluster.VolumeSpec{Name: v, Path: v, Backing: v})
 	}
 	return sv
 }
@@ -19,8 +19,8 @@ func withVolumes(names string) *cluster.ServiceSpec {
 func TestWhichChangesOfVolumesAreRefused(t *testing.T) {
 	now := withVolumes("data wal logs")
 	for next, refusal := range map[string]string{
-		"data wal logs more": "", "data more wal logs": "", "data logs": "", "data": "", "data other": "",
-		"wal logs": "must remain the first", "more data wal logs": "must remain the first", "data logs wal": "cannot be reordered",
+		"data wal logs more": "", "data logs": "", "data": "", "data other": "",
+		"wal logs": "cannot be removed",
 	} {
 		err := whyVolumesCannotChange(now, withVolumes(next), cluster.LevelMachines)
 		if (err == nil) != (refusal == "") || err != nil && !strings.Contains(err.Error(), refusal) {

@@ -47,6 +47,11 @@ func (b *Handlers) guardReplicas(ctx context.Context, in *inForce, next *cluster
 			}
 		}
 		g.Assess(inv, loss.Action{Kind: loss.Remove, Nodes: dropped})
+		if is != nil && was.Rewind != nil {
+			if archives, err := b.Points.Archives(ctx, is.Name); err == nil { // otherwise the spec has changed, and the log refuses this one
+				g.AssessArchives(archives, dropped...)
+			}
+		}
 	}
 	return g, nil
 }

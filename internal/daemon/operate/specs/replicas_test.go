@@ -44,7 +44,7 @@ func TestVolumesChangeOnlyOnANodeWithAllWrites(t *testing.T) {
 	r := apply(db(Volume))
 	failed := Report("db", "b", func(r *decide.Report) { r.Replica = cluster.ReplicaFailed })
 	try("removed", r, `Text~cannot fail over from b*files of db/logs remain | !took | log`, onB)
-	try("first volume", preview(db(logs)), `refused~must remain the first`, onB)
+	try("first volume", preview(db(logs)), `refused~cannot be removed`, onB)
 	try("feature level", r, `refused~hanode upgrade finish`, onB, Level(4))
 	try("never active", r, `refused~no node has been active`)
 	try("unreachable", r, `refused~b, its last active node, is unreachable`, onB, Down("b"))

@@ -15,7 +15,7 @@ func (b *Handlers) SimulationInput(_ context.Context, r api.SimulationRequest) (
 	var err error
 	if r.Text != "" {
 		in := b.inForce()
-		next, problems := in.parse(cmp.Or(r.File, "spec.hcl"), in.withAway(&api.ApplyRequest{Text: r.Text}))
+		next, _, problems := in.parseOrdered(cmp.Or(r.File, "spec.hcl"), in.withAway(&api.ApplyRequest{Text: r.Text}))
 		if len(problems) > 0 {
 			return nil, invalid(problems)
 		}

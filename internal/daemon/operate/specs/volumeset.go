@@ -8,6 +8,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
@@ -21,18 +22,38 @@ func onlyIn(a, b []string) []string {
 	return slices.DeleteFunc(slices.Clone(a), func(name string) bool { return slices.Contains(b, name) })
 }
 
+// parseOrdered compiles a text in which the volume blocks may have any order. It also returns the text to store.
+func (in *inForce) parseOrdered(file, written string) (next *cluster.Spec, text string, ds spec.Diagnostics) {
+	if next, ds = in.parse(file, written); len(ds) > 0 {
+		return nil, "", ds
+	}
+	if text = string(spec.OrderVolumes([]byte(written), in.spec)); text != written {
+		next, ds = in.parse(file, text)
+	}
+	return next, text, ds
+}
+
+// readopt is the procedure that gives the files of a volume another name or backing directory.
+const readopt = `release the service's volumes and adopt them again, as described under "Renaming or moving a volume" in docs/guides/volumes.md`
+
 // whyVolumesCannotChange refuses the changes to a set of volumes that no state of the cluster allows.
 func whyVolumesCannotChange(was, is *cluster.ServiceSpec, level uint64) error {
 	before, after := cluster.VolumeNames(was.Volumes), cluster.VolumeNames(is.Volumes)
+	for _, old := range was.Volumes {
+		for _, v := range is.Volumes {
+			if !slices.Contains(after, old.Name) && !slices.Contains(before, v.Name) && (v.Path == old.Path || v.Backing == old.Backing) {
+				return api.Refusal("apply refused", fmt.Sprintf("volume %s/%s cannot be renamed to %s, because a new name means a new, empty volume", is.Name, old.Name, v.Name),
+					"keep the name "+old.Name+", or "+readopt)
+			}
+		}
+	}
 	switch {
 	case level < cluster.LevelMachines:
 		return api.Refusal("apply refused", fmt.Sprintf("the volumes of service %s cannot change from %s to %s at feature level %d", is.Name, strings.Join(before, ", "), strings.Join(after, ", "), level),
 			"upgrade all members, and raise the feature level with hanode upgrade finish")
 	case before[0] != after[0]:
-		return api.Refusal("apply refused", fmt.Sprintf("volume %s must remain the first volume of service %s, because its backing directory contains the journal of all volumes", before[0], is.Name),
-			"keep that block first; the volume may be empty. To do without it, stop the service, remove and release all its volumes, and adopt the others again")
-	case !slices.Equal(onlyIn(before, onlyIn(before, after)), onlyIn(after, onlyIn(after, before))):
-		return api.Refusal("apply refused", fmt.Sprintf("the volumes of service %s cannot be reordered", is.Name), "keep the existing volume blocks in the order "+strings.Join(before, ", "))
+		return api.Refusal("apply refused", fmt.Sprintf("volume %s cannot be removed from service %s, because its backing directory contains the journal of all volumes", before[0], is.Name),
+			"keep that block; the volume may be empty. To do without it, stop the service, remove and release all its volumes, and adopt the others again")
 	}
 	return nil
 }
@@ -96,7 +117,11 @@ func (b *Handlers) checkVolumeChanges(in *inForce, next *cluster.Spec) (notes []
 				"apply one change, wait until the service is protected, and then apply the other")
 		}
 		notes = append(notes, fmt.Sprintf("%s cannot fail over from %s until another replica has been compared with it; files that the replica already has are not copied again", is.Name, h.name))
-		for _, name := range onlyIn(cluster.VolumeNames(was.Volumes), cluster.VolumeNames(is.Volumes)) {
+		before, after := cluster.VolumeNames(was.Volumes), cluster.VolumeNames(is.Volumes)
+		for _, name := range onlyIn(before, after) {
+			for _, added := range onlyIn(after, before) {
+				notes = append(notes, fmt.Sprintf("%s/%s is a separate volume, and does not get the files of %[1]s/%[3]s", is.Name, added, name))
+			}
 			notes = append(notes, fmt.Sprintf("the files of %s/%s remain on each node, and are no longer replicated; hanode volume release %[1]s/%[2]s converts them to a plain directory", is.Name, name))
 		}
 	}

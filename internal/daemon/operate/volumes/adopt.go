@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -34,7 +35,36 @@ func hasVolume(r *api.VolumeRequest, d *status.Data, path string) error {
 	if d.Stopped {
 		into = fmt.Sprintf("run hanode service start %s, then %s", r.Service, into)
 	}
+	into += fmt.Sprintf(". If the service cannot start without the files, remove its volumes from the spec, run hanode volume release %s/%s --to DIR on each node, and adopt the directory then", r.Service, r.Volume)
 	return commit.Refused("adoption of "+r.Dir+" refused", fmt.Sprintf("%s already has the volume %s. A directory can only be adopted before its volume is added to the spec", r.Service, r.Volume), into)
+}
+
+// mayProvide decides whether a directory may become a volume that is already in the spec. It returns the volumes that are still
+// missing afterward.
+func mayProvide(r *api.VolumeRequest, d *status.Data, k *disks.Kept, v *cluster.VolumeSpec) (missing []cluster.VolumeSpec, _ error) {
+	what := "adoption of " + r.Dir + " refused"
+	awaited := k.Awaited(d.Spec.Volumes, d.Files, d.SelfIn)
+	at := slices.Index(cluster.VolumeNames(awaited), v.Name)
+	switch plain, _ := image.PlainFile(r.Dir); { // the adoption reports a directory that cannot be read
+	case d.Restored && len(d.InSync) == 0:
+		return nil, commit.Refused(what, "no member has been chosen to start "+r.Service, "join "+d.Spec.Nodes[0]+", its first node, and run the command there")
+	case d.Restored && !d.SelfIn:
+		return nil, commit.Refused(what, fmt.Sprintf("%s starts from the data on %s", r.Service, d.InSync[0]), "unpack the files on "+d.InSync[0]+", and run the command there")
+	case at < 0 && (d.Epoch > 0 || !d.Stopped || disks.Exists(v.Backing)):
+		return nil, hasVolume(r, d, v.Path)
+	case v.Image() && plain != "":
+		return nil, commit.Refused(what, "the volume has the image layout, and plain files cannot be converted to an image in place",
+			"move the files elsewhere, adopt the empty directory, start the service, and copy the files into the volume")
+	case at < 0:
+		return nil, nil
+	}
+	for _, other := range d.Spec.Volumes {
+		if disks.Exists(other.Backing) && !k.Had[other.Name].Adopted {
+			return nil, commit.Refused(what, fmt.Sprintf("%s/%s still has its replica from before the restore, which does not match files from a backup", r.Service, other.Name),
+				fmt.Sprintf("mount the disk that has %s. If it is lost, run mv %s %[2]s.old, and restore all volumes from the same backup", v.Backing, other.Backing))
+		}
+	}
+	return slices.Delete(awaited, at, at+1), nil
 }
 
 // adopt makes an existing directory the backing of a volume that is about to be in the spec: by a rename, nothing is copied.
@@ -45,6 +75,10 @@ func (b *Handlers) adopt(ctx context.Context, r api.VolumeRequest) (*api.VolumeA
 	if !filepath.IsAbs(r.Dir) || r.Backing != "" && !filepath.IsAbs(r.Backing) {
 		return nil, api.Errorf(api.CodeUsage, "adopt requires absolute paths")
 	}
+	if err := b.checkOutside("adoption of "+r.Dir+" refused", r.Dir); err != nil {
+		return nil, err
+	}
+	r.Dir = filepath.Clean(r.Dir)
 	backing := cmp.Or(r.Backing, disks.Besides(r.Dir))
 	file := filepath.Join(b.StateDir, "volumes", r.Service+".json")
 	k, err := disks.Read(file)
@@ -52,16 +86,26 @@ func (b *Handlers) adopt(ctx context.Context, r api.VolumeRequest) (*api.VolumeA
 		return nil, err
 	}
 	number, joins := k.NextNumber(r.Volume), false
-	if d, err := status.DataOf(b.Cluster.Snapshot(), r.Service); err == nil {
+	var next []string // for a volume that is already in the spec
+	if d, err := b.dataOf(r.Service); err == nil {
 		if i := slices.IndexFunc(d.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Name == r.Volume }); i >= 0 {
 			v := &d.Spec.Volumes[i]
-			if d.Epoch > 0 || !d.Stopped {
-				return nil, hasVolume(&r, &d, v.Path)
+			missing, err := mayProvide(&r, &d, &k, v)
+			if err != nil {
+				return nil, err
 			}
+			for i := range missing {
+				next = append(next, disks.AdoptLine(r.Service, &missing[i]))
+			}
+			next = append(next, "hanode service start "+r.Service)
 			number, backing = uint8(i+1), v.Backing
 		} else if len(d.Spec.Volumes) > 0 {
 			number, joins = uint8(min(len(d.Spec.Volumes)+1, 255)), true // the volume server corrects it
 		}
+	}
+	if had, ok := k.Had[r.Volume]; ok && disks.Exists(had.Backing) && !(had.Adopted && had.Backing == backing) {
+		return nil, commit.Refused("adoption of "+r.Dir+" refused", fmt.Sprintf("%s still has the volume %s/%s in %s", b.Self, r.Service, r.Volume, had.Backing),
+			fmt.Sprintf("run hanode volume release %s/%s --to %s.old, which keeps its files in that directory, and repeat this command", r.Service, r.Volume, had.Path))
 	}
 	first := ""
 	if d, err := status.DataOf(b.Cluster.Snapshot(), r.Service); joins && err == nil {
@@ -86,20 +130,16 @@ func (b *Handlers) adopt(ctx context.Context, r api.VolumeRequest) (*api.VolumeA
 					return err
 				}
 			}
+			// A volume server may start as soon as the header exists, and then updates the record itself.
+			if err := noteAdoption(file, r.Volume, disks.Place{Path: r.Dir, Backing: backing, Number: number, Adopted: true}); err != nil {
+				return err
+			}
 			return journal.WriteHeader(disk.OS{}, dir, h)
 		}})
 		if err != nil {
 			return commit.Refused("adoption of "+r.Dir+" refused", err.Error(), "fix the cause and run the command again")
 		}
-		if r.Plan {
-			return nil
-		}
-		// The next one gets the next number, and this one can be given back.
-		if k.Had == nil {
-			k.Had = map[string]disks.Place{}
-		}
-		k.Had[r.Volume] = disks.Place{Path: r.Dir, Backing: backing, Number: number, Adopted: true}
-		return errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), disks.Write(file, k))
+		return nil
 	}
 	if r.Plan {
 		err = adopt()
@@ -116,12 +156,33 @@ func (b *Handlers) adopt(ctx context.Context, r api.VolumeRequest) (*api.VolumeA
 			out.Text = append(out.Text, l.Block)
 		}
 	}
+	if out.Next = next; next != nil {
+		return out, nil
+	}
 	node := b.Self
 	if joins {
 		node = ""
 	}
 	out.Next = append(out.Next, adoptionSteps(r.Service, r.Volume, r.Dir, backing, node)...)
 	return out, nil
+}
+
+// adopting serializes the updates of a service's record by adoptions.
+var adopting sync.Mutex
+
+// noteAdoption records an adopted volume, so that it can be released and the next one gets the next number.
+func noteAdoption(file, volume string, at disks.Place) error {
+	adopting.Lock()
+	defer adopting.Unlock()
+	k, err := disks.Read(file)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	if k.Had == nil {
+		k.Had = map[string]disks.Place{}
+	}
+	k.Had[volume] = at
+	return errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), disks.Write(file, k))
 }
 
 func contents(files, dirs int64) string {
@@ -135,7 +196,7 @@ func contents(files, dirs int64) string {
 func adoptionSteps(service, name, path, backing, node string) []string {
 	rest := fmt.Sprintf("to service %q, list %s first in its nodes, and run hanode apply", service, node)
 	if node == "" { // the service has volumes already
-		rest = fmt.Sprintf("to service %q, after its other volumes, and run hanode apply", service)
+		rest = fmt.Sprintf("to service %q and run hanode apply", service)
 	}
 	if backing == disks.Besides(path) {
 		return []string{fmt.Sprintf("add  volume %q { path = %q }  %s", name, path, rest)}
@@ -164,7 +225,14 @@ func (b *Handlers) releaseVolume(ctx context.Context, r api.VolumeRequest, p api
 	if err != nil || !ok {
 		return nil, commit.Refused(what, self+" never had this volume, or has already released it", "specify a node that had the volume with --node NAME")
 	}
+	if h, err := journal.ReadHeader(disk.OS{}, at.Backing); err == nil && (h.Service != r.Service || h.Volume != r.Volume) {
+		return nil, commit.Refused(what, fmt.Sprintf("its backing directory %s now contains the volume %s/%s", at.Backing, h.Service, h.Volume),
+			"if you have moved the old backing directory, copy the files from its subdirectory tree")
+	}
 	to := at.GoesTo(r.Dir)
+	if err := b.checkOutside(what, to); err != nil {
+		return nil, err
+	}
 	out := &api.VolumeAnswer{Action: r.Action, Service: r.Service, Plan: r.Plan}
 	out.Text = append(out.Text, fmt.Sprintf("the files of %s on %s become the plain directory %s; no data is copied, and other nodes keep their replicas", name, self, to))
 	if r.Plan {

@@ -38,9 +38,9 @@ func TestAdopt(t *testing.T) {
 	try("first volume", r, `file=.hanode-old/tree/f | file=.hanode-old/state | kept.Had.data.Number=1 | kept.Had.data.Adopted
 		Text~(1 file, 1 directory) | Next~list a first | log`)
 	try("further volume", r, `call=data ID $DIR/logs.back | kept.Had.data.Number=2 | !file=.hanode-old/state
-		Next~after its other volumes | log`, db(logs))
+		Next~"db" and run hanode apply | log`, db(logs))
 	try("volume that was never started", r, `file=data.back/tree/f | log`, db(files), Stopped("db"))
-	try("the record cannot be written", r, `failed~not a directory | log.Decision.Outcome=failed`,
+	try("the record cannot be written", r, `refused~not a directory | log.Decision.Outcome=failed`,
 		On("commit", write("volumes", "")))
 	r.Plan = true
 	try("plan", r, `file=old/f | !kept | Text~link*outside the volume > Text~volume "`, write("wal/f", ""),

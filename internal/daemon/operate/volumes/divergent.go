@@ -48,6 +48,15 @@ func (b *Handlers) divergentAnywhere(ctx context.Context, r *api.VolumeRequest, 
 		switch {
 		case len(out.Sets) > 0:
 			out.Next = afterList(&d.Spec, volume, &out.Sets[0])
+			for i, s := range out.Sets {
+				if len(s.Volumes) == 0 || slices.Equal(s.Volumes, []string{volume}) {
+					continue
+				}
+				out.Text = append(out.Text, fmt.Sprintf("set %s on %s contains writes to %s", s.Set, s.Node, volumeList(r.Service, s.Volumes)))
+				if i == 0 {
+					out.Next = nextForVolumes(&d.Spec, s.Volumes, s.Set)
+				}
+			}
 		case len(out.Text) == 0:
 			out.Text = append(out.Text, "there are no divergent sets on any replica of "+r.Service)
 		}
@@ -102,12 +111,13 @@ func (b *Handlers) divergentHere(ctx context.Context, r *api.VolumeRequest, d *s
 	volume := cmp.Or(r.Volume, d.Spec.Volumes[0].Name)
 	name := r.Service + "/" + volume
 	set := fmt.Sprintf("set %s on %s", r.Set, d.Self)
+	file := r.File
 	ask := func(what string, v any) error {
-		args, err := json.Marshal(map[string]any{"set": r.Set, "file": r.File, "to": r.Dir, "cursor": cmp.Or(r.Page, &api.SetPage{}).Cursor})
+		args, err := json.Marshal(map[string]any{"set": r.Set, "file": file, "to": r.Dir, "cursor": cmp.Or(r.Page, &api.SetPage{}).Cursor})
 		if err != nil {
 			return err
 		}
-		got, err := s.Copies().Order(ctx, server.Order{What: what, Args: args})
+		got, err := s.Copies().Order(ctx, server.Order{What: what, Volume: r.Volume, Args: args})
 		if err != nil {
 			return api.Errorf(api.CodeFailed, "%v", err)
 		}
@@ -145,6 +155,12 @@ func (b *Handlers) divergentHere(ctx context.Context, r *api.VolumeRequest, d *s
 				Why: "the set does not contain the image; " + setCommand("diff", r.Service, volume, r.Set) + " shows why",
 				Do:  "there is nothing to restore, so run " + setCommand("discard", r.Service, volume, r.Set)}
 		}
+		if inDataDirectory(b.Cluster.Snapshot().State().Compiled(), b.Self, r.Dir) {
+			return commit.Refused("cannot restore into "+r.Dir, "only hanode may write to a backing directory or an archive", "choose another directory")
+		}
+		if file, err = have.Qualify(r.Volume, r.File); err != nil {
+			return err
+		}
 		if r.Plan {
 			out.Text = append(out.Text, fmt.Sprintf("%s from %s will be written to %s on that node", r.File, set, r.Dir))
 			return nil
@@ -154,18 +170,30 @@ func (b *Handlers) divergentHere(ctx context.Context, r *api.VolumeRequest, d *s
 			return err
 		}
 		out.Text = append(out.Text, fmt.Sprintf("%s from %s was written to %s on that node", r.File, set, done.To))
-		out.Next = append(out.Next, "review it, copy what you need into the volume on the active node, then run hanode volume divergent discard "+name+" "+r.Set)
+		out.Next = append(out.Next, "review it, copy what you need into the volume on the active node, then run "+setCommand("discard", r.Service, cmp.Or(done.Volume, volume), r.Set))
 	case api.VolumeDiscard:
 		what := fmt.Sprintf("%s, with %s and %s,", set, api.Counted(int64(have.Operations), "operation"), api.Counted(int64(have.FileCount), "file"))
+		others, rest := have.VolumesExcept(r.Volume), ""
+		switch {
+		case r.Volume == "" && len(others) > 1:
+			what += " which contains writes to " + volumeList(r.Service, others) + ","
+		case r.Volume == "" || len(others) == 0:
+		case !slices.Contains(have.Volumes, r.Volume):
+			return &api.Error{Code: api.CodeNotFound, What: set + " contains no writes to " + name, Why: "it contains writes to " + volumeList(r.Service, others),
+				Do: fmt.Sprintf("review them with hanode volume divergent diff %s %s. To delete the whole set, specify %[1]s without a volume", r.Service, r.Set)}
+		default:
+			what, rest = "the part of "+set+" that belongs to "+name, "; the set keeps its writes to "+volumeList(r.Service, others)
+			out.Next = nextForVolumes(&d.Spec, others, r.Set)
+		}
 		if r.Plan {
-			out.Text = append(out.Text, what+" will be permanently deleted")
+			out.Text = append(out.Text, what+" will be permanently deleted"+rest)
 			return nil
 		}
 		if err := b.ordered(ctx, r, what+" is permanently deleted", out, func() error { return ask(r.Action, new(any)) }); err != nil {
 			return err
 		}
 		s.Copies().Refresh(ctx) // status is not to name it any more
-		out.Text = append(out.Text, what+" was permanently deleted")
+		out.Text = append(out.Text, what+" was permanently deleted"+rest)
 		out.Next = append(out.Next, "hanode volume divergent list "+name)
 	}
 	return nil
@@ -175,7 +203,7 @@ func (b *Handlers) divergentHere(ctx context.Context, r *api.VolumeRequest, d *s
 func setOf(s *resync.Summary, node string) api.AsideSet {
 	lost := s.Lost
 	return api.AsideSet{Set: s.Name, Node: node, Made: api.At(s.Made), Why: s.Why, From: status.PositionOf(s.From), To: status.PositionOf(s.To), Operations: int64(s.Operations), RecordsBytes: s.Records, KeptBytes: s.Kept,
-		Omitted: s.Omitted, FileCount: s.FileCount, NextCursor: s.First, LostOperations: &lost}
+		Omitted: s.Omitted, Volumes: s.Volumes, FileCount: s.FileCount, NextCursor: s.First, LostOperations: &lost}
 }
 
 func fileOf(f *resync.AsideFile) api.AsideFile {

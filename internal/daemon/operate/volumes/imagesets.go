@@ -60,7 +60,7 @@ func imageRemedy(sv *cluster.ServiceSpec, volume string, set *api.AsideSet) stri
 	case discard:
 		return "the set does not contain the image, so there is nothing to restore. Run " + discard
 	case "":
-		return fmt.Sprintf("run %s. If the set contains the image, %s. When you need nothing more from the set for any volume, run %s", setCommand("diff", sv.Name, volume, set.Set), restore, discard)
+		return fmt.Sprintf("run %s. If the set contains the image, %s. When you need nothing more from it, run %s", setCommand("diff", sv.Name, volume, set.Set), restore, discard)
 	}
 	return restore
 }

@@ -147,6 +147,7 @@ func (b *Handlers) mergeHere(ctx context.Context, r *api.VolumeRequest, d *statu
 		res, err := bring.Merge(ctx, opt)
 		if err == nil {
 			tellMerge(out, &res, &opt, name, choices.ListAll)
+			tellOtherVolumes(out, &d.Spec, d.Spec.Volumes[number].Name, &opt.Set.Set)
 		}
 		return err
 	}
@@ -218,6 +219,20 @@ func tellMerge(out *api.VolumeAnswer, res *bring.Result, opt *bring.Options, vol
 		out.Next = append(out.Next, "hanode volume divergent merge "+words+" --policy newer|ours|theirs|both", "or for one file: --ours FILE, --theirs FILE, --both FILE")
 	case !opt.Plan:
 		out.Next = append(out.Next, "hanode volume divergent discard "+words)
+	}
+}
+
+// tellOtherVolumes names the volumes of a set that a merge has left alone.
+func tellOtherVolumes(out *api.VolumeAnswer, sv *cluster.ServiceSpec, merged string, set *resync.Set) {
+	var others []string
+	for i := range set.Files {
+		if name := set.Files[i].Volume; name != merged && !slices.Contains(others, name) {
+			others = append(others, name)
+		}
+	}
+	if len(others) > 0 {
+		out.Text = append(out.Text, "the set also contains writes to "+volumeList(sv.Name, others)+", which this command does not merge")
+		out.Next = append(nextForVolumes(sv, others, set.Name), out.Next...)
 	}
 }
 

@@ -41,6 +41,9 @@ func (b *Handlers) Volume(ctx context.Context, r api.VolumeRequest, p api.Progre
 	if r.Volume != "" && !slices.ContainsFunc(d.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Name == r.Volume }) {
 		return nil, api.Errorf(api.CodeNotFound, "service %s has no volume %s", r.Service, r.Volume)
 	}
+	if err := b.checkScope(ctx, &r, &d); err != nil {
+		return nil, err
+	}
 	switch {
 	case r.Action == api.VolumeMerge:
 		return b.mergeSet(ctx, &r, &d, p)
@@ -54,7 +57,7 @@ func (b *Handlers) Volume(ctx context.Context, r api.VolumeRequest, p api.Progre
 	if r.Action != api.VolumeStatus && r.Node != "" && r.Node != d.Self && r.Via == "" {
 		return b.orderAt(ctx, r, p)
 	}
-	out := &api.VolumeAnswer{Action: r.Action, Service: r.Service, InSync: d.InSync, Active: d.Active, Plan: r.Plan}
+	out := &api.VolumeAnswer{Action: r.Action, Service: r.Service, InSync: d.ShownInSync(), Active: d.Active, Plan: r.Plan}
 	switch r.Action {
 	case api.VolumeStatus:
 		if b.Commits.HeldHere("", r.Service) != nil {
@@ -154,7 +157,7 @@ func (b *Handlers) volumeStatus(ctx context.Context, r *api.VolumeRequest, d *st
 	// What the active sees of a follower stands with the follower.
 	for i := range out.Nodes {
 		n := &out.Nodes[i]
-		if slices.Contains(d.InSync, n.Node) {
+		if slices.Contains(d.ShownInSync(), n.Node) {
 			n.State = "all"
 		}
 	}
