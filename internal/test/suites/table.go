@@ -87,6 +87,9 @@ var table = []entry{
 		{env: "HANODE_REWIND_POINTS=${POINTS:-20}", packages: lab, run: "DatabasesOpenEveryRestorePoint|ARewindThatFails"}}},
 	{suite, "jobs", "5 min", "Backups, drills and their sandbox", "postgresql, restic, systemd", []step{
 		{env: "HANODE_JOBS=1 HANODE_JOBS_SCALE=$SCALE", packages: lab, run: "^TestJobs", timeout: "1h"}}},
+	{suite, "recovery", "3 min", "Recovery from restic on S3 after a total loss, and renaming a volume",
+		"restic, curl, weed (seaweedfs from conda-forge)", []step{
+			{env: "HANODE_RECOVERY=1", packages: lab, run: "^TestRecovery(From|Of)", timeout: "20m", flags: serial}}},
 
 	// Faults
 	{suite, "mishaps", "20 min", "The status during everyday faults, including the slow ones", "", []step{
