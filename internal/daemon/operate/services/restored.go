@@ -1,15 +1,15 @@
 package services
 
 import (
+	"cmp"
 	"context"
-	"strings"
 	"time"
 
 	"github.com/hanode/hanode/internal/daemon/commit"
 )
 
-// adoptionNoticed bounds how long a node takes to notice files that have just been adopted or mounted.
-const adoptionNoticed = 2 * time.Second
+// openWait is how long a start waits for a node to open files that have just been adopted or mounted.
+const openWait = 10 * time.Second
 
 // checkRestored refuses the first start after a restore while the node that the service starts from cannot open its data.
 // That start could only fail, and would leave a node without data recorded as the active one.
@@ -23,14 +23,14 @@ func (b *Handlers) checkRestored(ctx context.Context, service string) error {
 	_, err := commit.Persist(ctx, nil, func() (any, error) {
 		inv := b.Replicas.Inventory(ctx, service)
 		first := inv.Find(node)
-		if first == nil || !strings.Contains(first.Why, "cannot be opened") {
+		if first == nil || first.Reachable {
 			return nil, nil
 		}
-		do := "provide the data on " + node + ", then start the service"
+		do := "start the service when " + node + " has opened its data (hanode volume status " + service + ")"
 		if newest := inv.Newest(); newest != nil && newest.HasData && newest.Site == first.Site {
 			do += ". To use the replica on " + newest.Node + " instead, first run hanode force " + service + " --to " + newest.Node + " --accept-loss"
 		}
-		return nil, commit.Passing(commit.Refused("start of "+service+" refused", first.Why, do), "the data on "+node, adoptionNoticed)
+		return nil, commit.Passing(commit.Refused("start of "+service+" refused", cmp.Or(first.Why, node+" is unreachable"), do), "the data on "+node, openWait)
 	})
 	return err
 }
