@@ -25,6 +25,7 @@ type (
 		Source   string
 		Cluster  struct{ Quorum bool }
 		Services []serviceStatus
+		Alarms   []struct{ Code, Member, Text, Remedy string }
 	}
 	serviceStatus struct {
 		State, Protection, Active, Standby string
@@ -33,6 +34,24 @@ type (
 		InSync                             []string `json:"in_sync"`
 		Remedy                             *remedy
 		Operator                           struct{ State string } `json:"operator_state"`
+		Volumes                            []volumeStatus
+	}
+	volumeStatus struct {
+		Mode string
+		Sets []struct {
+			Member, Set  string
+			Acknowledged bool
+			NeverSynced  bool `json:"never_synced"`
+		} `json:"set_aside"`
+	}
+	setList struct {
+		Sets []struct {
+			Node, Set string
+			Files     []struct {
+				Volume string
+				Paths  []string
+			}
+		}
 	}
 	remedy struct {
 		Command     []string
@@ -67,6 +86,24 @@ func (sv serviceStatus) failoverTarget() (node string, announced bool) {
 		return strings.CutSuffix(sv.IfActiveFails, " takes over by itself") // released name
 	}
 	return sv.Standby, sv.Outlook == "failover"
+}
+
+// labelOf returns what the status says about a divergent set, or "" if it does not show the set.
+func (sv serviceStatus) labelOf(node, name string) string {
+	for _, v := range sv.Volumes {
+		for _, d := range v.Sets {
+			switch {
+			case d.Member != node || d.Set != name:
+			case d.NeverSynced:
+				return neverFsynced
+			case d.Acknowledged:
+				return mayBeAcknowledged
+			default:
+				return neverAcknowledged
+			}
+		}
+	}
+	return ""
 }
 
 // nothing reports whether the plan's screen says "At risk: nothing".

@@ -156,7 +156,7 @@ func (s *scenario) resyncVolume() {
 }
 
 func (s *scenario) repairVolume(how string, m *machine, gentle bool) {
-	if m != nil && s.run(command{on: m, args: []string{"volume", how, volume, "--node", m.name}, discards: []*machine{m}, gentle: gentle}) && how == "replace" {
+	if m != nil && s.run(command{on: m, args: []string{"volume", how, service, "--node", m.name}, discards: []*machine{m}, gentle: gentle}) && how == "replace" {
 		m.diskLost = false
 	}
 }

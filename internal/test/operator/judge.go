@@ -18,6 +18,10 @@ const (
 	noWayForward   = "no-way-forward"   // the service stays down next to complete data
 	wrongPoint     = "wrong-point"      // a restore, a backup or a rewind did not produce its restore point
 	wrongForecast  = "wrong-forecast"   // simulate did not predict what happened
+	notProtected   = "not-protected"    // all faults have ended, but the remedies do not restore every replica
+	falseLabel     = "false-label"      // a divergent set is labeled as safe to discard, but is not
+	needlessSet    = "needless-set"     // a replica that cannot have diverged has a divergent set
+	staleReplica   = "stale-replica"    // a replica is reported as up to date, but is missing writes
 	crash          = "crash"            // a program of the product panicked
 )
 

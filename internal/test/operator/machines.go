@@ -2,6 +2,7 @@ package operator
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -28,6 +29,7 @@ type machine struct {
 	site    *site
 	witness bool
 	host    *world.Host
+	disks   []*disk // of /srv and of the state directory; only in lifecycle scenarios
 
 	member     bool // its cluster lists it
 	retired    bool // a command has removed its replica from the service
@@ -38,7 +40,7 @@ type machine struct {
 }
 
 func (m *machine) srv() string   { return filepath.Join(m.host.Dir(), "srv") }
-func (m *machine) state() string { return filepath.Join(m.host.Dir(), "state") }
+func (m *machine) state() string { return filepath.Join(m.host.Dir(), "var", "state") }
 
 func (m *machine) node() bool    { return m.member && !m.witness }
 func (m *machine) replica() bool { return m.node() && !m.retired }
@@ -94,7 +96,15 @@ func (s *scenario) addMachine(name string, at *site, witness bool) *machine {
 	m := &machine{name: name, address: fmt.Sprint("10.77.0.", n), site: at, witness: witness, blank: true}
 	srv := filepath.Join(s.Dir, name, "srv")
 	s.must(os.MkdirAll(srv, 0o755))
-	s.must(unix.Mount("tmpfs", srv, "tmpfs", 0, dataDisk))
+	if s.Seed < firstLifeSeed {
+		s.must(unix.Mount("tmpfs", srv, "tmpfs", 0, dataDisk))
+	} else {
+		for _, dir := range []string{srv, filepath.Join(s.Dir, name, "var")} {
+			d, err := newDisk(dir, "2G")
+			s.must(err)
+			m.disks = append(m.disks, d)
+		}
+	}
 	var err error
 	m.host, err = s.world.Add(s.ctx, world.Spec{Name: name, Nics: []world.Nic{{Link: at.link, Prefix: m.address + "/24", MAC: fmt.Sprintf("02:77:00:00:00:%02d", n)}}})
 	s.must(err)
@@ -111,8 +121,9 @@ func (s *scenario) shell(m *machine, script string, args ...string) {
 	s.must(err)
 }
 
-// supervisor restarts the daemon as its systemd unit does.
-const supervisor = `until [ -e /run/hold ]; do "$0" run --data "$1" & echo $! >/run/daemon.pid; wait $!; [ $? = 3 ] && break; sleep 1; done`
+// supervisor restarts the daemon as its systemd unit does. It exits when another one has been started.
+const supervisor = `echo $$ >/run/supervisor.pid; until [ -e /run/hold ] || [ "$(cat /run/supervisor.pid)" != $$ ]; do
+	"$0" run --data "$1" & echo $! >/run/daemon.pid; wait $!; [ $? = 3 ] && break; sleep 1; done`
 
 func (s *scenario) startDaemon(m *machine) {
 	s.must(os.RemoveAll(filepath.Join(m.host.Dir(), "run", "hold")))
@@ -126,6 +137,7 @@ func (s *scenario) powerOn(machines ...*machine) {
 	for _, m := range machines {
 		if !m.host.Alive() {
 			s.step("%s is powered on", m.name)
+			s.must(record(s.Dir, event{Kind: eventOn, Node: m.name}))
 			s.must(m.host.Start(s.ctx))
 			s.shell(m, `cd /proc/sys/kernel/random; cat uuid >/run/boot_id; mount --bind /run/boot_id boot_id`)
 			m.daemonDown = true
@@ -141,12 +153,23 @@ func (s *scenario) powerOn(machines ...*machine) {
 // powerOff cuts the cables of all machines before it ends any, so that none sees another one fail.
 func (s *scenario) powerOff(machines ...*machine) {
 	on := slices.DeleteFunc(slices.Clone(machines), func(m *machine) bool { return !m.host.Alive() })
+	eachDisk := func(do func(*disk)) {
+		for _, m := range on {
+			for _, d := range m.disks {
+				do(d)
+			}
+		}
+	}
+	eachDisk(func(d *disk) { d.writeBack(rand.New(rand.NewPCG(s.rand.Uint64(), 0))) })
 	for _, m := range on {
 		s.must(m.host.Unplug(s.ctx))
+		s.must(record(s.Dir, event{Kind: eventOff, Node: m.name}))
 	}
+	eachDisk(func(d *disk) { s.must(d.cut(pick(s, []int{commitJournal, dropJournal}))) })
 	for _, m := range on {
 		s.must(m.host.Die(s.ctx))
 	}
+	eachDisk(func(d *disk) { s.must(d.remount()) })
 }
 
 func (s *scenario) eraseData(m *machine) {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -36,11 +37,11 @@ func must[T any](v T, err error) T {
 
 // TestRandomOperator is "make test-operator". Its settings are in the environment, each after HANODE_OPERATOR_:
 //
-//	SEED      the first seed, or a list with commas
+//	SEED      the first seed, or a list with commas; seeds from 100000 are lifecycle scenarios
 //	DURATION  how long further seeds are started; by default only SEED is run
-//	EPISODES  situations in each scenario (2)
+//	EPISODES  rounds of faults and repair in each scenario (2)
 //	PARALLEL  scenarios at a time (3)
-//	ARCHIVE   always or never: whether scenarios use rewind, drill, backup and simulate; by default a quarter of the seeds do
+//	ARCHIVE   always or never: whether scenarios use rewind, drill, backup and simulate; by default the seed decides
 //	PROGRAMS  a directory with hanode and witness; by default they are built from this tree
 //	OUT       a directory in which transcripts and logs are kept
 func TestRandomOperator(t *testing.T) {
@@ -65,6 +66,17 @@ func TestFixedSeeds(t *testing.T) {
 	tier.Cluster(t)
 	totals := runAndJudge(t, Config{Seeds: []uint64{60, 6, 2, 3, 1, 7, 8, 37, 3626, 2464}, Episodes: 1, Parallel: 4})
 	for _, claim := range []string{claimTakeover, claimSiteFailover, claimResync, claimRemedy, claimStatedLoss, claimNothingAtRisk, claimNotLast, claimCompleteStart, claimOnDisk} {
+		if totals[claim] == 0 {
+			t.Errorf("no scenario checked %s. The judge may no longer understand the product's output", claim)
+		}
+	}
+}
+
+// TestFixedLifecycleSeeds begins with the seeds that find faults in release b047245f. The others add further kinds of steps.
+func TestFixedLifecycleSeeds(t *testing.T) {
+	tier.Cluster(t)
+	totals := runAndJudge(t, Config{Seeds: []uint64{102938, 100001, 100010, 101167, 100058, 100069}, Episodes: 1, Parallel: 4})
+	for _, claim := range []string{claimAccounted, claimUpToDate, claimLabel, claimRewind, claimBackup} {
 		if totals[claim] == 0 {
 			t.Errorf("no scenario checked %s. The judge may no longer understand the product's output", claim)
 		}
@@ -97,6 +109,9 @@ func visibleInDrills(t *testing.T) string {
 
 func runAndJudge(t *testing.T, cfg Config) (totals map[string]int) {
 	nstest.NeedRoot(t)
+	if slices.Max(cfg.Seeds) >= firstLifeSeed {
+		needDisks(t)
+	}
 	for _, device := range []string{"/dev/fuse", "/dev/net/tun"} {
 		if _, err := os.Stat(device); err != nil {
 			t.Skipf("needs %s: %v", device, err)

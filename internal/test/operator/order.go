@@ -23,7 +23,7 @@ type command struct {
 
 // verb is the name under which a command is counted.
 func verb(args []string) string {
-	if len(args) > 1 && slices.Contains([]string{"member", "site", "volume", "service"}, args[0]) {
+	if len(args) > 1 && slices.Contains([]string{"member", "site", "volume", "service", "rewind"}, args[0]) {
 		return args[0] + " " + args[1]
 	}
 	return args[0]

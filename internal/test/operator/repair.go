@@ -5,11 +5,48 @@ import (
 	"time"
 )
 
-// repair ends all faults, brings the service up, and restores its protection as the manual says.
-// Only the service is a promise. The other steps may fail, and the next episode then starts from there.
+// repair ends all faults, and follows the product's remedies and the manual. That has to lead to a running service
+// whose replicas all follow, and which is protected if its site has enough members.
 func (s *scenario) repair() {
+	const attempts = 3 // a step can depend on a later one
 	s.note("REPAIR")
 	s.healNetwork()
+	for attempt := 1; ; attempt++ {
+		s.reconnect()
+		up := s.bringUp()
+		s.rebuild(up)
+		if s.audit(); up && s.within(time.Duration(attempt)*patience/3, time.Second, func() bool { return s.unprotected() == "" }) {
+			break
+		}
+		if attempt == attempts && !up {
+			s.violated(noWayForward, "all faults have ended, but no remedy starts the service")
+		} else if attempt == attempts {
+			s.violated(notProtected, "all faults have ended and all remedies were tried, but %s", s.unprotected())
+		}
+	}
+	s.count(claimProtected)
+	s.overwritten = nil
+	s.audit()
+	s.auditSets()
+	s.checkGroup()
+}
+
+// unprotected says what the service is missing, or returns "".
+func (s *scenario) unprotected() string {
+	if !s.serves(2 * time.Second) {
+		return "the service is down"
+	}
+	if lagging := s.lagging(); len(lagging) > 0 {
+		return "the replicas on " + list(lagging) + " do not follow"
+	}
+	if sv, _, _ := s.status(s.active()); sv.Protection != "protected" && len(s.membersAt(s.holder())) >= 3 {
+		return "the service is " + sv.Protection
+	}
+	return ""
+}
+
+// reconnect brings back all members that still exist.
+func (s *scenario) reconnect() {
 	s.bootAll()
 	for _, m := range s.all(func(m *machine) bool { return m.drained && m.member }) {
 		m.drained = !s.within(15*time.Second, 2*time.Second, func() bool {
@@ -21,11 +58,10 @@ func (s *scenario) repair() {
 	if !s.linked && !s.siteLost(s.paris) && !s.siteLost(s.lyon) {
 		s.relink()
 	}
-	if !s.bringUp() {
-		s.audit()
-		s.count("scenarios that ended without usable data")
-		panic(end{})
-	}
+}
+
+// rebuild replaces the machines, sites and replicas that were lost or removed.
+func (s *scenario) rebuild(up bool) {
 	s.bootAll() // a remedy may have needed machines to be off
 	s.rejoinMembers()
 	for _, m := range s.all(func(m *machine) bool { return m.member && m.blank }) {
@@ -38,34 +74,31 @@ func (s *scenario) repair() {
 		s.relink()
 	}
 	for _, m := range s.all(func(m *machine) bool { return m.diskLost && m.replica() }) {
-		s.repairVolume("replace", m, true)
+		if s.repairVolume("replace", m, true); m.diskLost && !up {
+			s.replaceInSync(m)
+		}
 	}
 	full := s.spec
 	full.nodes, full.remote, full.remoteNodes = names(s.nodesAt(full.home)), s.linked, nil
 	if len(full.nodes) > 0 && s.linked && s.specText(full) != s.specText(s.spec) {
 		s.apply(full, true)
 	}
-	if !s.within(12*time.Second, time.Second, s.healthy) { // a replica with unique data waits for the operator
+	if up && !s.within(12*time.Second, time.Second, s.healthy) { // a replica with unique data waits for the operator
 		s.audit()
 		for _, m := range s.lagging() {
-			s.run(command{on: m, args: []string{"volume", "resync", volume, "--node", m.name}, discards: []*machine{m}, gentle: true, confirm: true})
+			s.run(command{on: m, args: []string{"volume", "resync", service, "--node", m.name}, discards: []*machine{m}, gentle: true, confirm: true})
 		}
 	}
-	if s.within(10*time.Second, time.Second, s.healthy) {
-		s.count("repairs after which all replicas follow")
-		s.overwritten = nil
-	} else {
-		s.count("repairs after which a replica does not follow")
-		if on := s.console(s.holder()); on != nil {
-			s.show(on, "status")
-			s.show(on, "site", "status")
+}
+
+// replaceInSync follows the refusal of "volume replace" for a lost disk that the cluster still records as in sync.
+func (s *scenario) replaceInSync(m *machine) {
+	for _, how := range []string{"disconnect", "replace", "connect"} {
+		c := command{on: m, args: []string{"volume", how, service, "--node", m.name}, discards: []*machine{m}, gentle: true, confirm: true}
+		if s.run(c) && how == "replace" {
+			m.diskLost = false
 		}
 	}
-	up := s.bringUp()
-	if s.audit(); !up {
-		panic(end{})
-	}
-	s.checkGroup()
 }
 
 func (s *scenario) bootAll() {

@@ -1,9 +1,10 @@
-// Package operator is the randomized operator test. It runs the real programs at two sites in namespaces, mixes faults
-// with the commands that change members, replicas, sites or the spec, and acts on what the product claims.
+// Package operator is the randomized operator test. It runs the real programs in namespaces, mixes faults with an
+// operator's commands, and acts on what the product claims. See docs/internals/operator-test.md.
 //
 // It uses only the command line and its JSON, and imports nothing of the product. The service is a program of this
-// package that reports each write after its fsync has returned. The judge compares those reports with what each later
-// start of the service finds, and with the files on all disks.
+// package that reports each write after its fsync has returned. There are two kinds of scenarios, each with its own
+// service and judge. Two-site scenarios lose and replace members and sites. Lifecycle scenarios (life*.go) set up,
+// change, damage and restore the volumes of one site, on disks that lose unsynced data.
 //
 // A run is a series of independent scenarios, each in its own process. A seed fixes the layout, the situations and the
 // random choices. It does not fix timing, so a replay can take another path where the product's answers differ.
@@ -68,6 +69,10 @@ func Child(args []string) (status int, ok bool) {
 		return world.RunChild(args[0]), true
 	case writerCommand:
 		err = runWriter(args[1])
+	case lifeWriterCommand:
+		err = runLifeWriter(args[1])
+	case readCommand:
+		err = runRead(args[1])
 	case frontCommand:
 		err = runFront(args[1])
 	case scenarioCommand:

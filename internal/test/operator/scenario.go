@@ -65,9 +65,13 @@ func play(j job) Result {
 	s.judge = newJudge(func(node string) string { return s.machine(node).site.name })
 	began := time.Now()
 	untilEnd(func() {
-		first := situations[j.Seed%uint64(len(situations))]
 		s.reseed(0)
 		s.open()
+		if j.Seed >= firstLifeSeed {
+			playLife(s)
+			return
+		}
+		first := situations[j.Seed%uint64(len(situations))]
 		s.build(first)
 		for i := range j.Episodes {
 			s.reseed(i + 1)
@@ -140,6 +144,7 @@ func (s *scenario) collectEvidence() {
 			s.show(m, "status")
 			s.show(m, "site", "status")
 			s.show(m, "volume", "status", service)
+			s.show(m, "explain", service)
 		}
 	}
 }

@@ -127,8 +127,15 @@ func (s *scenario) loseActiveWithStaleStandby() {
 	s.powerOn(standbys...)
 }
 
+// losesAllData says which seeds lose the remote replicas too. No seed of TestFixedSeeds is among them.
+func losesAllData(seed uint64) bool { return seed > 100 && seed%5 == 0 }
+
 func (s *scenario) loseLocalData() {
-	s.quietly(func() { s.loseDataDisks(s.nodesAt(s.holder())...) })
+	nodes := s.nodesAt(s.holder())
+	if losesAllData(s.Seed) {
+		nodes = s.all((*machine).node)
+	}
+	s.quietly(func() { s.loseDataDisks(nodes...) })
 }
 
 // loseSiteDuringResync makes a usable remote replica need a resync, and powers the serving site off during it.

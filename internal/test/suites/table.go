@@ -109,7 +109,7 @@ var table = []entry{
 	{suite, "groups", "5 min", "Groups, and services without volumes, at two sites", "apache2, postgresql", []step{
 		{env: "HANODE_GROUPS=1", packages: lab, timeout: "20m",
 			run: "^Test(CommandsApplyToAWholeGroup|ServicesWithoutVolumesHaveASecondSite)$"}}},
-	{suite, "operator", "2 min", "Random faults and commands at two sites: one seed, or more for DURATION", "", []step{
+	{suite, "operator", "2 min", "Random faults and commands: two sites, or the life of data from SEED=100000", ext4, []step{
 		{packages: operator, run: "^TestRandomOperator$",
 			env: "HANODE_OPERATOR_SEED=${SEED:-1} HANODE_OPERATOR_DURATION=$DURATION HANODE_OPERATOR_EPISODES=$EPISODES " +
 				"HANODE_OPERATOR_PARALLEL=$PARALLEL HANODE_OPERATOR_ARCHIVE=$ARCHIVE " +
