@@ -9,6 +9,7 @@ import (
 	"hash/crc32"
 	"io"
 	iofs "io/fs"
+	"syscall"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication"
@@ -59,6 +60,8 @@ type State struct {
 	Suspect   bool   `json:"suspect,omitempty"`    // the files may contain writes that the journal has lost, in the ranges of that log
 	ExactFrom uint64 `json:"exact_from,omitempty"` // from this record on, the files have changed only by the records and in those ranges; 0: unknown
 	UncleanAt uint64 `json:"unclean_at,omitempty"` // the first record after the latest promotion that followed a power failure; 0: none is known
+
+	Stamped []string `json:"stamped,omitempty"` // the volumes whose stamp is valid (D26); older versions, which do not renew it, drop this
 
 	RemountedIn string `json:"remounted_in,omitempty"` // the boot in which the replica lost its page cache, until it is resynced or promoted (D21)
 
@@ -162,6 +165,9 @@ func loadDoc(fs FS, name, magic string, v any) error {
 // readDoc reads a small file as a whole.
 func readDoc(fs FS, name string, most int64) ([]byte, error) {
 	f, err := fs.Open(name)
+	if errors.Is(err, syscall.EROFS) { // the daemon reads through the write protection
+		f, err = disk.OpenReadOnly(name)
+	}
 	if errors.Is(err, iofs.ErrNotExist) {
 		return nil, fmt.Errorf("%s: %w", name, ErrNoState)
 	} else if err != nil {

@@ -46,8 +46,8 @@ func (s *Start) prepare(set volumeSet) (made bool, err error) {
 		case !empty:
 			return made, fmt.Errorf("%w (the directory contains other files)", err)
 		case !s.Make && !added:
-			return made, fmt.Errorf("the backing directory %s of volume %s/%s is missing or empty, although this node had a replica: mount the disk that belongs there, or rebuild the replica with: hanode volume replace %s/%s --node %s",
-				dir, s.Service, s.Volumes[i].Name, s.Service, s.Volumes[i].Name, s.Name)
+			return made, fmt.Errorf("the backing directory %s of volume %s/%s is missing or empty, although this node had a replica: mount the disk that belongs there, or rebuild the replica with: hanode volume replace %s --node %s",
+				dir, s.Service, s.Volumes[i].Name, s.Service, s.Name)
 		}
 		if !added {
 			if err := s.lost(i); err != nil {

@@ -43,6 +43,8 @@ type works struct {
 
 	lastReceipt func()
 
+	protected []*os.File // by volume: the backing directory beneath its write protection, or nil
+
 	copying   copying
 	checking  checking
 	asides    asides
@@ -98,15 +100,23 @@ func (s *Start) journalLimits() journal.Limits {
 // Open opens the copy and mounts it, as standby.
 func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 	s := &w.start
+	if err := w.reachBackings(); err != nil {
+		return ready, err
+	}
 	set := s.volumeSet()
 	if ready.Made, err = s.prepare(set); err != nil {
 		return ready, err
 	}
 	ready.Warnings = w.prepareForImages()
-	first := s.Volumes[0]
+	first := &s.Volumes[0]
 	if w.mine, err = take(first.Backing); err != nil {
 		return ready, err
 	}
+	unprotected, err := w.protectBackings(ready.Made)
+	if err != nil {
+		return ready, err
+	}
+	ready.Warnings, w.state.Dir = append(ready.Warnings, unprotected...), first.Backing
 	if err := s.noteRemount(); err != nil {
 		return ready, err
 	}
@@ -127,7 +137,7 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 	var volumes []stream.Volume
 	for i := range s.Volumes {
 		v := &s.Volumes[i]
-		t, err := tree.Open(v.Backing, tree.Options{Mount: v.Path, Header: func(dir string) error { return journal.CheckHeader(disk.OS{}, dir, s.header(i)) }})
+		t, err := tree.Open(v.Backing, tree.Options{Mount: v.Path, Path: withRealPaths(v.Backing), Header: func(dir string) error { return journal.CheckHeader(disk.OS{}, dir, s.header(i)) }})
 		if err != nil {
 			return ready, fmt.Errorf("volume %s/%s: %w", s.Service, v.Name, err)
 		}
@@ -154,7 +164,8 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 	ready.Warnings = append(ready.Warnings, warnings...)
 	w.noteAdopted(&st)
 	suspect := w.openIntent(&st)
-	st.Whole = false
+	st.Whole, st.Stamped = false, s.stamped()
+	st.Distrusted, st.Why = withRealPaths(st.Distrusted), withRealPaths(st.Why)
 	if err := w.store(st); err != nil { // before anything is changed: this boot, and not ended in good order
 		return ready, err
 	}

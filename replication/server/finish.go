@@ -38,6 +38,9 @@ func Finish(ctx context.Context, data, service, boot string, volumes []cluster.V
 		return err
 	}
 	defer mine.Close()
+	if err := s.unprotect(); err != nil {
+		return err
+	}
 	if err := s.noteRemount(); err != nil {
 		return err
 	}
@@ -64,6 +67,9 @@ func Finish(ctx context.Context, data, service, boot string, volumes []cluster.V
 			return journal.StoreState(disk.OS{}, dir, st)
 		}}
 	for i := range volumes {
+		if err := s.inspectFiles(&c.State, i, false); err != nil { // the replay renews the stamp
+			return err
+		}
 		t, err := tree.Open(volumes[i].Backing, tree.Options{Mount: volumes[i].Path})
 		if err != nil {
 			return err

@@ -11,6 +11,7 @@ import (
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
 	"github.com/hanode/hanode/replication/loss"
+	"github.com/hanode/hanode/replication/tree"
 )
 
 // Inspect describes a replica that no volume server has open. It recovers and syncs the journal as a volume server would, and changes no file of
@@ -27,6 +28,9 @@ func Inspect(data, service, boot string, volumes []cluster.VolumeSpec) (loss.Rep
 	}
 	defer mine.Close()
 	defer unix.Flock(int(mine.Fd()), unix.LOCK_UN) // a child that is being forked shares the descriptor
+	if err := tree.Unprotect(dir); err != nil { // the daemon may still be cleaning up
+		return loss.Replica{}, err
+	}
 	if err := s.noteRemount(); err != nil {
 		return loss.Replica{}, err
 	}

@@ -44,6 +44,7 @@ func (w *works) watchMounts(ctx context.Context) {
 			w.unreachable(err)
 			return
 		}
+		w.keepProtected()
 		select {
 		case <-ctx.Done():
 		case <-time.After(lookAgain):

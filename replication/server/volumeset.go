@@ -60,7 +60,7 @@ func (w *works) convert(ctx context.Context, st *journal.State, set volumeSet) (
 	before, names := st.Volumes, cluster.VolumeNames(w.start.Volumes)
 	st.Volumes = nil
 	for _, v := range w.start.Volumes {
-		st.Volumes = append(st.Volumes, journal.Volume{Name: v.Name, Backing: v.Backing, Path: v.Path, Mount: tree.MountInstance(v.Backing)})
+		st.Volumes = append(st.Volumes, journal.Volume{Name: v.Name, Backing: withRealPaths(v.Backing), Path: v.Path, Mount: tree.MountInstance(v.Backing)})
 	}
 	if !set.known || slices.Equal(namesOf(before), names) {
 		return nil, nil

@@ -132,6 +132,7 @@ func (w *wire) send(m message) error {
 	if err != nil {
 		return err
 	}
+	b = jsonWithRealPaths(b)
 	files := m.files
 	if len(b) > maxPacket {
 		f, err := memFile(b)

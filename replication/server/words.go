@@ -22,8 +22,9 @@ type Start struct {
 	PKI       string               `json:"pki"`  // directory of the member's certificate and key
 	Boot      string               `json:"boot"`
 	AloneDisk bool                 `json:"alone_disk"`
-	Make      bool                 `json:"make"`            // backing directories that are not there are made; otherwise they are refused
-	Found     bool                 `json:"found,omitempty"` // a copy that is there was made before this node was a member: it has to be compared from end to end
+	Make      bool                 `json:"make"`              // backing directories that are not there are made; otherwise they are refused
+	Found     bool                 `json:"found,omitempty"`   // a copy that is there was made before this node was a member: it has to be compared from end to end
+	Protect   bool                 `json:"protect,omitempty"` // write-protect the backing directories; the caller must call Unprotect
 	Volumes   []cluster.VolumeSpec `json:"volumes"`
 	Adopted   []string             `json:"adopted,omitempty"` // volumes that were adopted on this node and have not been served yet
 	Memory    *Memory              `json:"memory,omitempty"`  // nil: the service has no regions

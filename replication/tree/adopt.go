@@ -366,6 +366,9 @@ func Release(backing, to string) error {
 	if mounts := mountsBelow(to); len(mounts) > 0 {
 		return fmt.Errorf("cannot release %s: %s is mounted; stop the service first (%w)", backing, mounts[0], unix.EBUSY)
 	}
+	if err := Unprotect(backing); err != nil {
+		return err
+	}
 	if err := DropKept(backing); err != nil {
 		return err
 	}

@@ -23,6 +23,7 @@ type Applied struct {
 // Errors are wrapped system errors (ENOSPC, EDQUOT, EIO …: this disk could not do what every copy must do), or ErrDiverged. After a system error the
 // operation may be half done, and the tree is unsettled: it, and operations before it, may be applied again.
 func (t *Tree) Apply(op *replication.Op) (Applied, error) {
+	defer t.changing().done()
 	var a Applied
 	var err error
 	if s := t.snapshot.Load(); s != nil {
@@ -155,7 +156,7 @@ func (t *Tree) setAttr(op *replication.Op) (Stat, error) {
 		if err != nil {
 			return Stat{}, err
 		}
-		if err := unix.Ftruncate(dfd, op.Len); err != nil {
+		if err := t.stamper.truncate(op.ID, dfd, op.Len); err != nil {
 			return Stat{}, fail("truncate", op.ID, err)
 		}
 	}

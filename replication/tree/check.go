@@ -14,7 +14,7 @@ import (
 )
 
 // check refuses a backing directory that cannot be one. Each refusal says what to do.
-func check(dir, mount string) error {
+func check(dir, writable, mount string) error {
 	if os.Geteuid() != 0 {
 		return fmt.Errorf("only root can use the backing directory %s, because file ids are stored in trusted extended attributes; run hanode as root", dir)
 	}
@@ -34,7 +34,7 @@ func check(dir, mount string) error {
 			dir, sys.Mode&0o7777, sys.Uid, dir, dir)
 	}
 	var fs unix.Statfs_t
-	if err := unix.Statfs(dir, &fs); err != nil {
+	if err := unix.Statfs(writable, &fs); err != nil {
 		return fmt.Errorf("statfs %s: %w", dir, err)
 	}
 	if fs.Flags&unix.ST_RDONLY != 0 {

@@ -151,6 +151,7 @@ func (t *Tree) graft(fn func() error) error {
 
 // Unplace takes a name away from an inode, which waits in limbo if it was the last. The time of the directory stays.
 func (t *Tree) Unplace(dir FileID, name string) error {
+	defer t.changing().done()
 	return t.graft(func() error { return t.unplaceAt(dir, name) })
 }
 
@@ -176,6 +177,7 @@ func (t *Tree) unplaceAt(dir FileID, name string) error {
 // Place gives an inode that is here the name (dir, name), which nothing has; a directory leaves the place where it was. The times of directories stay.
 // A directory that would lie in itself waits until it can be there.
 func (t *Tree) Place(id, dir FileID, name string) error {
+	defer t.changing().done()
 	return t.graft(func() error {
 		n, err := t.need(id)
 		if err != nil {
@@ -240,6 +242,7 @@ func (t *Tree) uproot(n *inode) error {
 
 // MakeParked makes an inode that has no place yet, with everything that op says of it.
 func (t *Tree) MakeParked(op *replication.Op) error {
+	defer t.changing().done()
 	return t.graft(func() error {
 		if t.index.has(op.ID) {
 			return fail("create", op.ID, unix.EEXIST)
@@ -254,6 +257,7 @@ func (t *Tree) MakeParked(op *replication.Op) error {
 
 // SetOpen says of an inode that waits in limbo that it is open without a name on the active.
 func (t *Tree) SetOpen(id FileID) error {
+	defer t.changing().done()
 	return t.graft(func() error {
 		if t.limbo.get(id) != isParked {
 			return nil
@@ -264,6 +268,7 @@ func (t *Tree) SetOpen(id FileID) error {
 
 // SetParked takes SetOpen back: the inode waits for a name.
 func (t *Tree) SetParked(id FileID) error {
+	defer t.changing().done()
 	return t.graft(func() error {
 		if t.limbo.get(id) != isOpen {
 			return nil
@@ -274,6 +279,7 @@ func (t *Tree) SetParked(id FileID) error {
 
 // DropLimbo removes from limbo, with all below it, whatever keep does not want.
 func (t *Tree) DropLimbo(keep func(FileID) bool) error {
+	defer t.changing().done()
 	return t.graft(func() error {
 		for _, id := range append(t.limbo.all(isParked), t.limbo.all(isOpen)...) {
 			if !keep(id) {
@@ -311,6 +317,7 @@ func (t *Tree) Entry(parent FileID, name string) (Item, error) {
 
 // Discard removes an inode that is something else than the source's of the same id, with all below it.
 func (t *Tree) Discard(id FileID) error {
+	defer t.changing().done()
 	return t.graft(func() error {
 		n, err := t.acquire(id)
 		if errors.Is(err, errMissing) {

@@ -22,7 +22,7 @@ import (
 //   - It counts in the same boot of the host only. After a crash of the host the directories may be older than it; after one of the process there is none.
 //   - Nothing is synced: what a power cut leaves of it does not count.
 //
-// Somebody who changes the tree by hand while no server runs removes this file.
+// Reclaim removes this file if another program has changed the tree.
 //
 //	 0  4  "HInx"
 //	 4  4  format version, 1

@@ -295,6 +295,7 @@ type stray struct {
 // Settle says that everything is applied that may have been applied before: the tree is that of the last operation. What waits in limbo without being open on
 // the active goes. Errors: a directory that still has no place, or files without an id: the tree stays unsettled.
 func (t *Tree) Settle() error {
+	defer t.changing().done()
 	t.ns.Lock()
 	defer t.ns.Unlock()
 	if t.settled.Load() {
@@ -336,6 +337,7 @@ func (t *Tree) Unsettle() {
 // DropEmptyStrays removes the entries that have no id, except files and directories with content. After a power failure they are what is left of
 // a create whose record was lost, so no redo removes them. Call it before Settle, which reports whatever remains.
 func (t *Tree) DropEmptyStrays() {
+	defer t.changing().done()
 	t.ns.Lock()
 	defer t.ns.Unlock()
 	for _, s := range t.strays {

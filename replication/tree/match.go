@@ -29,6 +29,7 @@ func (i *Item) Creation(dir FileID) replication.Op {
 // MatchAttributes gives an inode the mode, owner and extended attributes of want. here is its
 // current state.
 func (t *Tree) MatchAttributes(want, here *Item) (changed bool, err error) {
+	defer t.changing().done()
 	if s := &want.Stat; s.Mode != here.Stat.Mode && want.Type != unix.S_IFLNK || s.UID != here.Stat.UID || s.GID != here.Stat.GID {
 		op := replication.Op{Kind: replication.SetAttr, ID: want.ID, Valid: replication.ValidUID | replication.ValidGID, Mode: s.Mode, UID: s.UID, GID: s.GID, Time: s.Mtime}
 		if want.Type != unix.S_IFLNK {

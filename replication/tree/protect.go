@@ -11,7 +11,7 @@ import (
 	"github.com/hanode/hanode/internal/base/mounts"
 )
 
-// A backing directory is write-protected by a read-only bind mount on itself. hanode writes to it through a descriptor.
+// A backing directory is write-protected by a read-only bind mount on itself (D26). hanode writes to it through a descriptor.
 
 // Protected reports whether dir is write-protected. It also works on a file system that has shut down.
 func Protected(dir string) (is bool) {

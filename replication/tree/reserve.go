@@ -109,6 +109,7 @@ func (t *Tree) reserveName() error {
 
 // reserveBytes allocates the range of a file, which changes neither its size nor its content.
 func (t *Tree) reserveBytes(id FileID, off, length int64) error {
+	defer t.changing().done()
 	free, err := t.room.ask(t)
 	if err != nil {
 		return err
@@ -142,6 +143,7 @@ func (t *Tree) allocated(fd int, off, length int64) bool {
 }
 
 func (t *Tree) reserveFallocate(op *replication.Op) error {
+	defer t.changing().done()
 	mode := op.Flags & 0xffff
 	if mode&^allocateModes != 0 {
 		return unix.EOPNOTSUPP
@@ -172,6 +174,7 @@ func (t *Tree) reserveFallocate(op *replication.Op) error {
 
 // reserveXattr rehearses on a file in limbo that has the same attributes: only the file system knows what fits.
 func (t *Tree) reserveXattr(op *replication.Op) error {
+	defer t.changing().done()
 	if strings.HasPrefix(op.Name, ownPrefix) {
 		return unix.EPERM
 	}

@@ -24,6 +24,7 @@ const rollbackSyncBytes = 64 << 20
 // the rollback can be repeated, or the repair can continue. The caller drops the snapshot once it
 // has recorded that the tree is consistent.
 func (t *Tree) Rollback(ctx context.Context, progress func()) error {
+	defer t.changing().done()
 	s := t.snapshot.Load()
 	if s == nil {
 		return fmt.Errorf("cannot roll back %s: it has no snapshot", t.dir)

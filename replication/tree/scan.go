@@ -61,6 +61,7 @@ func (t *Tree) scanAll() error {
 
 // scanLimbo takes what lies in limbo into the index; what a crash left of a create there goes.
 func (t *Tree) scanLimbo() error {
+	defer t.changing().done()
 	names, err := namesIn(t.limbofd)
 	if err != nil {
 		return fmt.Errorf("cannot list %s: %w", filepath.Join(t.dir, limboName), err)

@@ -63,6 +63,7 @@ func retainedName(id FileID) string { return fmt.Sprintf("%016x", uint64(id)) }
 // must be settled and idle, and the caller unsettles it before the next change. It takes time in
 // proportion to the number of files, and copies no content.
 func (t *Tree) TakeSnapshot(ctx context.Context) error {
+	defer t.changing().done()
 	if !t.settled.Load() {
 		return errors.New("cannot take a snapshot: the journal has not been fully applied")
 	}
@@ -98,6 +99,7 @@ func (t *Tree) writeSnapshot(ctx context.Context) error {
 
 // OpenSnapshot resumes the snapshot of an earlier run. It must be called before the tree is changed.
 func (t *Tree) OpenSnapshot() (err error) {
+	defer t.changing().done()
 	s := &snapshot{files: map[FileID]oldFile{}, retained: map[FileID]bool{}}
 	if s.dir, err = os.Open(t.snapshotPath()); err != nil {
 		return err
@@ -149,6 +151,7 @@ func (t *Tree) findRetained(s *snapshot) error {
 
 // DropSnapshot deletes the snapshot, or what remains of one. Nothing else may be changing the tree.
 func (t *Tree) DropSnapshot() error {
+	defer t.changing().done()
 	t.snapshot.Swap(nil).close()
 	return os.RemoveAll(t.snapshotPath())
 }
@@ -196,6 +199,7 @@ func (t *Tree) retain(id FileID) error {
 // Prepare saves what the operations will overwrite, so that applying them takes one sync instead of
 // one each. It is optional, and does nothing without a snapshot.
 func (t *Tree) Prepare(ops ...replication.Op) error {
+	defer t.changing().done()
 	s := t.snapshot.Load()
 	if s == nil {
 		return nil

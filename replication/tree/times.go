@@ -81,6 +81,7 @@ func (t *Tree) StoreTimes() error {
 }
 
 func (t *Tree) writeTime(n *inode) error {
+	defer t.changing().done()
 	if n.gone.Load() {
 		return nil
 	}

@@ -32,6 +32,7 @@
 package tree
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -55,6 +56,7 @@ var ErrDiverged = errors.New("the files do not match what the operation expects:
 type Options struct {
 	Header  func(dir string) error // checks the identity of the backing directory; nil: not checked
 	Mount   string                 // where the volume is mounted, to refuse one inside the other
+	Path    string                 // of the backing directory, if it is opened through Writable
 	MaxOpen int                    // descriptors kept open; 0: a quarter of RLIMIT_NOFILE, at most 65536
 	Low     int64                  // bytes of free space under which Reserve allocates before it agrees; 0: 64 MiB
 	Floor   int64                  // bytes that are kept for names and attributes; 0: 4 MiB
@@ -79,6 +81,7 @@ type Tree struct {
 
 	limbo    limbo
 	marker   marker
+	stamper  stamper
 	times    dirty
 	unsynced unsynced
 	room     room
@@ -143,7 +146,7 @@ func Open(dir string, opt Options) (*Tree, error) {
 			return nil, err
 		}
 	}
-	if err := check(dir, opt.Mount); err != nil {
+	if err := check(cmp.Or(opt.Path, dir), dir, opt.Mount); err != nil {
 		return nil, err
 	}
 	t := &Tree{dir: dir, opt: opt.withDefaults(), rootfd: -1, limbofd: -1, marker: marker{fd: -1}}
@@ -174,6 +177,9 @@ func (t *Tree) open() (err error) {
 	}
 	if err := t.probe(); err != nil {
 		return err
+	}
+	if err := t.stamper.open(t.dir); err != nil {
+		return fmt.Errorf("cannot read the attributes of %s: %w", t.dir, err)
 	}
 	if err := t.scanAll(); err != nil {
 		return err
@@ -247,6 +253,7 @@ func (t *Tree) Close() error {
 	}
 	t.snapshot.Swap(nil).close()
 	t.cache.closeAll()
+	t.stamper.close()
 	for _, fd := range []*int{&t.rootfd, &t.limbofd, &t.marker.fd} {
 		if *fd >= 0 {
 			unix.Close(*fd)

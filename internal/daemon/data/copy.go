@@ -74,7 +74,7 @@ func New(c Config) *Copy {
 		c.Programs = nothing{}
 	}
 	if c.Launch == nil {
-		c.Launch = server.Launch
+		c.Launch = launchProtected
 	}
 	return &Copy{Config: c, told: make(chan struct{}), imageStatus: make(chan struct{}, 1), raws: map[uint64]*link.Raw{}, dials: map[dialled]bool{}}
 }
@@ -176,6 +176,7 @@ func (v *Copy) Run(ctx context.Context) {
 	beside.Go(func() { v.watchRepairSpace(ctx) })
 	beside.Go(func() { v.growImages(ctx) })
 	defer beside.Wait()
+	defer v.unprotect()
 	defer func() {
 		if err := v.unmount(context.Background()); err != nil {
 			v.Log.Warn("cannot unmount the volumes", "service", v.Service, "err", err)
@@ -195,6 +196,7 @@ func (v *Copy) Run(ctx context.Context) {
 			if ctx.Err() != nil {
 				return
 			}
+			v.unprotect() // the operator may have to repair the directory or unmount its disk
 			v.Raise(alarm.Volume, v.Service, err)
 			v.mu.Lock()
 			v.why, v.begins = err.Error(), false
@@ -278,6 +280,7 @@ func (v *Copy) launch(ctx context.Context) (*server.Server, error) {
 		return nil, err
 	}
 	terms := v.Spec()
+	v.unprotect(terms.Volumes...)
 	data, err := v.ID(disks.FirstBacking(terms))
 	if err != nil {
 		return nil, err

@@ -49,7 +49,7 @@ func unfitDisk(backing string) string {
 		return fmt.Sprintf("statfs %s: %v", backing, err)
 	}
 	switch free := int64(fs.Bavail) * fs.Bsize; {
-	case fs.Flags&unix.ST_RDONLY != 0:
+	case fs.Flags&unix.ST_RDONLY != 0 && tree.ReadOnly(backing):
 		return fmt.Sprintf("the file system of %s is read-only", backing)
 	case tree.HasSnapshot(backing): // a repair may have filled the disk, and a promotion frees that space
 	case free < roomToGoOn:

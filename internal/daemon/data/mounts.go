@@ -16,6 +16,7 @@ import (
 	"github.com/hanode/hanode/internal/daemon/disks"
 	"github.com/hanode/hanode/replication/image"
 	"github.com/hanode/hanode/replication/recorder"
+	"github.com/hanode/hanode/replication/server"
 )
 
 // leadsTo says whether a path leads to the mount of that number, and not to what somebody has mounted over it: unmounting takes the uppermost. What serves the
@@ -70,6 +71,9 @@ func CleanMounts(stateDir string, log *slog.Logger) error {
 			continue
 		}
 		errs = append(errs, Unmount(k.Mounts))
+		if err := server.Unprotect(k.Made); err != nil {
+			log.Warn("a backing directory remains read-only", "err", err)
+		}
 	}
 	return errors.Join(errs...)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
 	"github.com/hanode/hanode/replication/server"
+	"github.com/hanode/hanode/replication/tree"
 )
 
 // roomRemedy is what to do about a copy that says that its disk is full; "" if it says something else.
@@ -173,8 +174,9 @@ var partsOfCopy = []string{"state", "state.tmp", "index", "index.tmp", "journal"
 // Present are the backing directories of the service that are here, whole or half deleted.
 func (v *Copy) Present() (out []string) {
 	for _, dir := range v.backings() {
-		for _, name := range []string{"header", deletingName} {
-			if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
+		for _, name := range []string{"header", deletingName, "tree", "journal"} {
+			// A stamp identifies a replica whose header another program has deleted.
+			if _, err := os.Lstat(filepath.Join(dir, name)); err == nil && (name == "header" || name == deletingName || tree.HasStamp(dir)) {
 				out = append(out, dir)
 				break
 			}
@@ -256,6 +258,7 @@ func (v *Copy) whileStopped(ctx context.Context, change func() error) (*server.S
 			return nil, fmt.Errorf("nothing was changed because the volume server (pid %d) did not exit; its disk may be hanging: %w", srv.Pid(), err)
 		}
 	}
+	v.unprotect()
 	if first, err := os.Open(v.backings()[0]); err == nil { // a server that is just opening the copy has this lock (replication/server)
 		defer first.Close()
 		if err := unix.Flock(int(first.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {

@@ -103,7 +103,7 @@ func BackingFit(backing string) []spec.Problem {
 		return because(fmt.Sprintf("statfs %s: %v", at, err), "check that file system, or "+other)
 	}
 	switch free := int64(fs.Bavail) * fs.Bsize; {
-	case fs.Flags&unix.ST_RDONLY != 0:
+	case fs.Flags&unix.ST_RDONLY != 0 && tree.ReadOnly(at):
 		return because(fmt.Sprintf("the file system of %s is read-only", at), "remount it read-write, or "+other)
 	case fs.Type == unix.FUSE_SUPER_MAGIC:
 		return because(at+" is inside another volume or FUSE file system", "set backing to a directory on a local file system")

@@ -302,7 +302,9 @@ func volumeMishaps() []mishap {
 			},
 			want: screen{protection: api.Protected}},
 		{name: "the copy of the standby is deleted",
-			do: func(x *trial) { x.sh(x.standby, "rm -rf $srv/.hanode-data") },
+			do: func(x *trial) {
+				x.sh(x.standby, `unshare --mount sh -c "umount $srv/.hanode-data && rm -rf $srv/.hanode-data"`)
+			},
 			undo: func(x *trial) {
 				x.order(x.active, "volume", "disconnect", x.lane.name, "--node", x.standby, "--yes")
 				x.until("the copy can be replaced", func() bool {

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/hanode/hanode/replication/tree"
 )
 
 var parisHosts = []string{nodeA, nodeB, witnessHost}
@@ -28,6 +30,10 @@ func (o *office) copiesDisks(from, to string) {
 			if out, err := exec.Command("sh", "-c", `[ ! -d "$1" ] || { rm -rf "$2" && cp -a "$1" "$2"; }`, "sh", o.at(h, dir)+from, o.at(h, dir)+to).CombinedOutput(); err != nil {
 				o.Fatalf("%v: %s", err, out)
 			}
+		}
+		// Unlike cp, a disk snapshot preserves the ctimes. The witness has no such directory.
+		if err := new(tree.Inspection).Accept(o.at(h, "/srv/.hanode-db")+to, false); err != nil && !os.IsNotExist(err) {
+			o.Fatal(err)
 		}
 	}
 }

@@ -173,7 +173,7 @@ func TestVerifyFindsFaultsOfARealMachine(t *testing.T) {
 		{"program.same-build/app", api.VerifyWarn, "install /bin/cat /usr/local/bin/app", installApp},
 		{"vip.arp/app/b", api.VerifyFail, "echo 8 > /proc/sys/net/ipv4/conf/all/arp_ignore", "echo 0 > /proc/sys/net/ipv4/conf/all/arp_ignore"},
 		{"parity.sysctls/app", api.VerifyWarn, "echo 77 > /proc/sys/net/core/somaxconn", "true"},
-		{"volume.backing-private/app/b", api.VerifyWarn, "chmod 755 /srv/.hanode-app", "chmod 700 /srv/.hanode-app"},
+		{"volume.backing-private/app/b", api.VerifyWarn, beneathProtection("chmod 755"), beneathProtection("chmod 700")},
 		{"volume.cron-jobs/app", api.VerifyWarn, "mkdir -p /etc/cron.d && echo '0 3 * * * root rm /srv/app/tmp' > /etc/cron.d/app", "rm /etc/cron.d/app"},
 		{"volume.connected/app", api.VerifyWarn, "hanode volume disconnect app --node b --yes", "hanode volume connect app --node b"},
 	} {
@@ -295,4 +295,9 @@ func TestVerifyFindsNoFailureInTheExamples(t *testing.T) {
 			at.switchesOver(c.service)
 		})
 	}
+}
+
+// beneathProtection runs a command on the backing directory of app, in a mount namespace where it is writable.
+func beneathProtection(command string) string {
+	return "unshare --mount sh -c 'umount $0 && " + command + " $0' /srv/.hanode-app"
 }

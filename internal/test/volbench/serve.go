@@ -129,6 +129,9 @@ func openTree(back, mount string) (*tree.Tree, error) {
 	if err := tree.Make(back); err != nil {
 		return nil, err
 	}
+	if err := new(tree.Inspection).Accept(back, false); err != nil { // so that the cost of the stamp is measured
+		return nil, err
+	}
 	return tree.Open(back, tree.Options{Mount: mount})
 }
 

@@ -82,6 +82,9 @@ type file struct {
 	fd int
 }
 
+// OpenReadOnly opens a file of the operating system for reading.
+func OpenReadOnly(name string) (File, error) { return open(name, os.O_RDONLY) }
+
 func open(name string, flags int) (File, error) {
 	f, err := os.OpenFile(name, flags|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0o600)
 	if err != nil {

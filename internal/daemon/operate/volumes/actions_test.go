@@ -89,7 +89,7 @@ var (
 func TestResync(t *testing.T) {
 	try := action(t, api.VolumeResync, outOfSync)
 	disconnected, idle := All(InSync("db", "a", "b"), keeps(disks.Kept{Off: true})), Inventory("a 5", "b 9 in-sync")
-	try("behind", request{}, `call=compare | Risk.Verdict=nothing | log`)
+	try("behind", request{}, `call=compare | Risk.Verdict=unknown | Risk.Text~files were not compared | log`)
 	try("diverged", request{}, `call=compare | log`, Inventory("a 12", "b 9 active"), EditInventory("b", func(r *loss.Replica) {
 		r.Position.Epoch, r.History = 2, append(r.History, replication.Turn{Epoch: 2, Gen: 1, First: 6})
 	}), EditInventory("a", func(r *loss.Replica) { r.JournalFrom = 1 }))

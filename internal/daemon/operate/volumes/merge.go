@@ -23,6 +23,7 @@ import (
 	"github.com/hanode/hanode/replication/merge"
 	"github.com/hanode/hanode/replication/merge/bring"
 	"github.com/hanode/hanode/replication/resync"
+	"github.com/hanode/hanode/replication/tree"
 )
 
 const (
@@ -49,14 +50,20 @@ func (b *Handlers) mergeSet(ctx context.Context, r *api.VolumeRequest, d *status
 	case d.Active != d.Self || s == nil || !s.IsActive():
 		return nil, commit.Refused(what, r.Service+" is not active on this node, and only the active node can write to its volume", "run the command again on the node that hanode status shows as active")
 	}
-	lock, err := lockDir(asideDir(d))
+	backing, err := tree.Writable(d.Spec.Volumes[0].Backing)
+	if err != nil {
+		return nil, api.Errorf(api.CodeFailed, "%s: %v", what, err)
+	}
+	defer backing.Close()
+	sets := filepath.Join(backing.Name(), filepath.Base(asideDir(d)))
+	lock, err := lockDir(sets)
 	if errors.Is(err, unix.EWOULDBLOCK) {
 		return nil, commit.Refused(what, "another merge into "+r.Service+" is in progress", "run the command again when it has finished")
 	} else if err != nil {
 		return nil, api.Errorf(api.CodeFailed, "%s: %v", what, err)
 	}
 	defer lock.Close()
-	cache := filepath.Join(asideDir(d), ".fetched")
+	cache := filepath.Join(sets, ".fetched")
 	fetch, err := b.findSet(ctx, r, d, cache)
 	if err != nil {
 		return nil, err

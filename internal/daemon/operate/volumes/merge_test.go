@@ -42,7 +42,7 @@ func TestAMergeRunsOnlyOnTheActiveNode(t *testing.T) {
 	try("other site", r, `refused~lyon owns`, atLyon)
 	try("several volumes", r, `usage~several volumes`, db(files, logs))
 	try("image", r, `refused~image layout*(do: run hanode volume divergent restore`, db(diskImage), setOnB)
-	try("lost disk", r, `failed~mkdir`, db(files), onA)
+	try("lost disk", r, `failed~cannot open the backing directory`, db(files), onA)
 }
 
 func TestMergesExcludeEachOther(t *testing.T) {

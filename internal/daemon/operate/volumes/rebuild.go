@@ -108,6 +108,12 @@ func (x *rebuild) mayDelete(out *api.VolumeAnswer) error {
 func (x *rebuild) check(answer loss.Answer, needsActive bool, out *api.VolumeAnswer) error {
 	guard := inventory.Guard{What: x.what, Remedy: x.advice(), Answers: []loss.Answer{answer}}
 	plan := guard.Fill(new(api.Plan), x.r.Order)
+	if answer.Safe() && x.own.Usable() { // equal histories do not prove that the other replica's files are intact
+		plan.Risk.Verdict, plan.Risk.Unknown = api.RiskUnknown, true
+		plan.Risk.Text = "unknown: according to the replication history, " + answer.WhySafe + ", but the files were not compared. " +
+			"Any that differ are replaced with the active node's version, even if that one is damaged. " +
+			"To list them, run hanode volume verify " + x.r.Service + " while this replica is connected"
+	}
 	out.Risk, out.Discard, out.Warnings = &plan.Risk, plan.Discard, plan.Warnings
 	if !x.r.Plan { // a plan has it under "At risk"
 		out.Text[0] += guard.Discarded()

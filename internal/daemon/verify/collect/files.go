@@ -174,9 +174,13 @@ func (c *collection) mountOf(path string) (out verify.FileSystem, _ error) {
 	if !info.Known {
 		return out, errors.New(info.Why)
 	}
+	protects := map[int]bool{}
+	for _, m := range mounts.Parse(info.Value) {
+		protects[m.ID] = m.Protects
+	}
 	for line := range strings.Lines(info.Value) {
 		for _, m := range mounts.Parse(line) {
-			if f := strings.Fields(line); len(f) > 6 && (m.Point == "/" || verify.Within(m.Point, path)) && len(m.Point) >= len(out.Point) {
+			if f := strings.Fields(line); len(f) > 6 && !protects[m.ID] && (m.Point == "/" || verify.Within(m.Point, path)) && len(m.Point) >= len(out.Point) {
 				out = verify.FileSystem{Point: m.Point, Type: m.Type, Device: m.Dev}
 				for option := range strings.SplitSeq(f[5]+","+f[len(f)-1], ",") {
 					if len(option) < 32 { // longer ones are paths
