@@ -126,16 +126,10 @@ func (r *request) mount() (out Mounted, err error) {
 		return out, fmt.Errorf("cannot attach a loop device: %w", err)
 	}
 	defer device.Close()
-	super, err := readSuperblock(device)
-	if err != nil {
+	if out.Checked, err = r.mountChecked(device); err != nil {
 		return out, err
 	}
-	if super.hasErrors {
-		out.Checked = check(device.Name())
-	}
-	if err := unix.Mount(device.Name(), r.Path, "ext4", r.mountFlags(), mountOptions); err != nil {
-		return out, fmt.Errorf("cannot mount %s, see the kernel log: %w", device.Name(), err)
-	}
+	var super superblock
 	if created {
 		err = r.finishImage()
 	}
@@ -150,6 +144,30 @@ func (r *request) mount() (out Mounted, err error) {
 	}
 	out.Size = super.size
 	return out, nil
+}
+
+// mountChecked mounts the file system, after a check if it has recorded an error. An error that only the journal has recorded reaches the
+// superblock with the first mount.
+func (r *request) mountChecked(device *os.File) (checked string, _ error) {
+	for mounted := false; !mounted || checked == ""; mounted = true {
+		super, err := readSuperblock(device)
+		if mounted {
+			if err == nil && !super.hasErrors {
+				break
+			}
+			err = errors.Join(err, os.NewSyscallError("umount", unix.Unmount(r.Path, unix.MNT_DETACH)))
+		}
+		if err != nil {
+			return "", err
+		}
+		if super.hasErrors {
+			checked = check(device.Name())
+		}
+		if err := unix.Mount(device.Name(), r.Path, "ext4", r.mountFlags(), mountOptions); err != nil {
+			return checked, fmt.Errorf("cannot mount %s, see the kernel log: %w", device.Name(), err)
+		}
+	}
+	return checked, nil
 }
 
 func (r *request) mountFlags() uintptr {
@@ -289,12 +307,25 @@ func syncErrorFlag() error {
 }
 
 // check repairs what e2fsck can repair without asking, and describes the result. A file system that still has errors is mounted anyway, as Linux does at boot.
+//
+// Without -f, e2fsck skips the check if replaying the journal has restored a superblock without the error flag.
 func check(device string) string {
-	output, err := runTool("e2fsck", "-p", device)
-	if exit := (*exec.ExitError)(nil); err == nil || errors.As(err, &exit) && exit.ExitCode() == 1 {
-		return "the file system had errors, and e2fsck repaired it: " + output
+	const corrected, uncorrected = 1 | 2, 4 // bits of the exit status; see e2fsck(8)
+	output, err := runTool("e2fsck", "-f", "-p", device)
+	if err == nil {
+		return "the file system had recorded an error, but e2fsck found nothing to repair: " + output
 	}
-	return fmt.Sprintf("the file system has errors that e2fsck could not repair (%v): %s", err, output)
+	var exit *exec.ExitError
+	if errors.As(err, &exit) && exit.ExitCode()&^corrected == 0 {
+		repairs := output
+		if output, err = runTool("e2fsck", "-f", "-n", device); err == nil {
+			return "the file system had errors, and e2fsck repaired it: " + repairs
+		}
+	}
+	if errors.As(err, &exit) && exit.Exited() && exit.ExitCode()&uncorrected != 0 {
+		return "the file system has errors that e2fsck could not repair: " + output
+	}
+	return fmt.Sprintf("the file system may still have errors, because e2fsck did not complete (%v): %s", err, output)
 }
 
 // maxOutput is how much of the end of a program's output is reported.
