@@ -37,7 +37,7 @@ func fenceDeviceBlock() *Block {
 			{Name: "level", Type: Int, Default: 1, Min: 1, Max: 9, Class: Live,
 				Doc:   "A node is fenced when all of its devices of one level report that it is off. Levels are tried in ascending order.",
 				Level: 5, Scope: PerBlock, field: at(func(f *F) any { return &f.Level })},
-			{Name: "action", Type: Word, Default: "off", Values: []string{"off", "reboot"}, Class: Live, Doc: "With off, a fenced node stays off. With reboot, it is powered on again after it was confirmed to be off.",
+			{Name: "action", Type: Word, Default: "off", Values: []string{"off", "reboot"}, Class: Live, Doc: "With off, a fenced node stays off. With reboot, it is powered on again after it was confirmed to be off, if the agent's metadata shows that it switches power.",
 				Level: 5, Scope: PerBlock, field: at(func(f *F) any { return &f.Action })},
 			{Name: "timeout", Type: Duration, Default: time.Minute, Min: 1000 * ms, Max: 600_000 * ms, Class: Live, Doc: "Time limit for each run of the agent.",
 				Level: 5, Scope: PerBlock, field: at(func(f *F) any { return &f.Timeout })},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hanode/hanode/failover/power"
 	"github.com/hanode/hanode/internal/admin/cli"
 	"github.com/hanode/hanode/internal/admin/import/cib"
 	"github.com/hanode/hanode/internal/admin/import/convert"
@@ -41,7 +42,7 @@ setting was not converted or if --diagnose found a problem.`,
 			}
 			return nil
 		},
-		RunE: cli.Run(func(_ context.Context, args []string) error { return runImportPacemaker(e, args, o) }),
+		RunE: cli.Run(func(ctx context.Context, args []string) error { return runImportPacemaker(ctx, e, args, o) }),
 	}
 	cmd.Flags().StringSliceVar(&o.nodes, "nodes", nil, "member names, as NAME=PACEMAKER-NODE (default: the host name without its domain)")
 	cmd.Flags().BoolVar(&o.diagnose, "diagnose", false, "only report problems in the existing setup")
@@ -52,8 +53,14 @@ var memberName = lazyregexp.New(`^[a-z0-9-]{1,32}$`)
 
 const exportCIB = "export the whole CIB with pcs cluster cib > cib.xml, or cibadmin --query > cib.xml"
 
-func runImportPacemaker(e *env, files []string, o importOptions) error {
-	in := pacemaker.Input{Names: map[string]string{}}
+func runImportPacemaker(ctx context.Context, e *env, files []string, o importOptions) error {
+	answers := map[string]error{}
+	in := pacemaker.Input{Names: map[string]string{}, MaySwitchOn: func(agent string) error {
+		if _, asked := answers[agent]; !asked {
+			answers[agent] = new(power.Agents).MaySwitchOn(ctx, agent)
+		}
+		return answers[agent]
+	}}
 	for _, pair := range o.nodes {
 		name, uname, _ := strings.Cut(pair, "=")
 		if !memberName.MatchString(name) || uname == "" {

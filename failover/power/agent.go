@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/supervise/launch"
@@ -22,8 +23,10 @@ import (
 // Agents runs fence agents.
 type Agents struct {
 	Group *cgroup.Group // each run gets a cgroup below it, which the daemon's next start kills; may be nil
-	runs  atomic.Uint64
 }
+
+// runs numbers the cgroups.
+var runs atomic.Uint64
 
 // ErrNotWanted ends an attempt whose reason has passed.
 var ErrNotWanted = errors.New("the node no longer needs to be fenced")
@@ -68,11 +71,14 @@ func (a *Agents) offLevel(ctx context.Context, node string, level []*cluster.Fen
 	return nil
 }
 
-// On powers a node on again at those devices that have action = "reboot".
+// On powers a node on again at those devices that have action = "reboot", if their agents permit that.
 func (a *Agents) On(ctx context.Context, node string, devices []*cluster.FenceDeviceSpec) (errs error) {
 	for _, d := range devices {
 		if d.Action == "reboot" {
-			_, err := a.run(ctx, d, node, "on")
+			err := a.MaySwitchOn(ctx, d.Agent)
+			if err == nil {
+				_, err = a.run(ctx, d, node, "on")
+			}
 			errs = errors.Join(errs, err)
 		}
 	}
@@ -84,6 +90,9 @@ func (a *Agents) Test(ctx context.Context, d *cluster.FenceDeviceSpec, node stri
 	was := running()
 	off, err := a.run(ctx, d, node, "status")
 	if err == nil && off && was && running() {
+		if errors.Is(a.MaySwitchOn(ctx, d.Agent), ErrFabric) {
+			return fmt.Errorf("%s reports that the port of %s is disabled. If %[2]s was fenced, reboot it and then enable the port. Otherwise, the address or plug is wrong", d.Agent, node)
+		}
 		return fmt.Errorf("%s reports that %s is off, but %[2]s is running, so the address or plug is wrong", d.Agent, node)
 	}
 	return err
@@ -98,29 +107,10 @@ func (a *Agents) run(ctx context.Context, d *cluster.FenceDeviceSpec, node, acti
 	if err != nil {
 		return false, err
 	}
-	p := launch.Program{Argv: []string{d.Agent}, Env: launch.BaseEnv("", ""), Input: input(d, secrets, node, action)}
-	if !filepath.IsAbs(d.Agent) {
-		if p.Argv[0], err = launch.LookPath(d.Agent, p.Env); err != nil {
-			return false, fmt.Errorf("%s is not installed (Debian package: fence-agents)", d.Agent)
-		}
-	}
-	if a.Group != nil && a.Group.Cgroups() {
-		if p.Cgroup, err = a.Group.Sub(fmt.Sprint(a.runs.Add(1))); err != nil {
-			return false, fmt.Errorf("cannot create a cgroup for %s: %w", d.Agent, err)
-		}
-		defer p.Cgroup.Remove()
-	}
-	ctx, cancel := context.WithTimeout(ctx, d.Timeout)
-	defer cancel()
-	var res launch.Result
-	if err = ctx.Err(); err == nil { // nothing is started after the attempt's time limit
-		res, err = launch.Run(ctx, p)
-	}
+	res, err := a.exec(ctx, d.Agent, action, d.Timeout, launch.Program{Input: input(d, secrets, node, action)})
 	switch {
-	case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
-		return false, fmt.Errorf("%s %s timed out (limit: %v)", d.Agent, action, d.Timeout)
 	case err != nil:
-		return false, fmt.Errorf("cannot run %s: %w", d.Agent, err)
+		return false, err
 	case res.Code == 0, res.Code == statusOff && action == "status":
 		return res.Code == statusOff, nil
 	}
@@ -129,6 +119,34 @@ func (a *Agents) run(ctx context.Context, d *cluster.FenceDeviceSpec, node, acti
 		how = "a signal"
 	}
 	return false, errors.New(strings.TrimSuffix(fmt.Sprintf("%s %s failed with %s: %s", d.Agent, action, how, reason(res.Output, secrets)), ": "))
+}
+
+// exec runs an agent with the input of p.
+func (a *Agents) exec(ctx context.Context, agent, action string, limit time.Duration, p launch.Program) (res launch.Result, err error) {
+	p.Argv, p.Env = []string{agent}, launch.BaseEnv("", "")
+	if !filepath.IsAbs(agent) {
+		if p.Argv[0], err = launch.LookPath(agent, p.Env); err != nil {
+			return res, fmt.Errorf("%s is not installed (Debian package: fence-agents)", agent)
+		}
+	}
+	if a.Group != nil && a.Group.Cgroups() {
+		if p.Cgroup, err = a.Group.Sub(fmt.Sprint(runs.Add(1))); err != nil {
+			return res, fmt.Errorf("cannot create a cgroup for %s: %w", agent, err)
+		}
+		defer p.Cgroup.Remove()
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	if err = ctx.Err(); err == nil { // nothing is started after the attempt's time limit
+		res, err = launch.Run(ctx, p)
+	}
+	switch {
+	case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
+		return res, fmt.Errorf("%s %s timed out (limit: %v)", agent, action, limit)
+	case err != nil:
+		return res, fmt.Errorf("cannot run %s: %w", agent, err)
+	}
+	return res, nil
 }
 
 // input is what the agent reads. Later lines take precedence.

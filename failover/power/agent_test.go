@@ -26,6 +26,7 @@ const testAgent = `#!/bin/sh
 while IFS== read -r key value; do
   case $key in action) action=$value ;; name) name=$value ;; esac
 done
+[ $action != metadata ] || exec echo '<resource-agent><actions><action name="on"/></actions></resource-agent>'
 printf '%s ' "$name:$action" >>"$0.log"
 case $name:$action in
   fails:*) echo "ERROR: no route" >&2; exit 1 ;;

@@ -66,6 +66,8 @@ type Program struct {
 	Stdout *os.File // nil: /dev/null
 	Stderr *os.File
 	Files  []*os.File // descriptors 3, 4, ...
+
+	OutputMax int64 // how many bytes of output Run keeps; 0: 4 KiB
 }
 
 // Running is a program that runs, or was about to.

@@ -2,6 +2,7 @@ package launch
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -63,7 +64,7 @@ func Succeed(ctx context.Context, p Program) error {
 const outputKept = 4 << 10
 
 // Run runs a short command to its end, or kills it, with everything that it started, at the end of ctx: by its cgroup,
-// which it must have for itself, else by its process group. Output beyond outputKept is read
+// which it must have for itself, else by its process group. Output beyond OutputMax is read
 // and dropped. A status other than 0 is not an error here.
 func Run(ctx context.Context, p Program) (Result, error) {
 	if run := simulated.Load(); run != nil {
@@ -90,7 +91,7 @@ func Run(ctx context.Context, p Program) (Result, error) {
 	read := make(chan []byte, 1)
 	go func() {
 		said := drain.Reader(out)
-		b, _ := io.ReadAll(io.LimitReader(said, outputKept))
+		b, _ := io.ReadAll(io.LimitReader(said, cmp.Or(p.OutputMax, outputKept)))
 		io.Copy(io.Discard, said)
 		read <- b
 	}()

@@ -86,7 +86,7 @@ var metaAttributes = byName(map[string]fate{
 	`target-role is-managed maintenance resource-stickiness migration-threshold failure-timeout priority promotable globally-unique
 	 clone-max clone-node-max master-max promoted-max master-node-max promoted-node-max collocated ordered`: notNeeded(unused),
 	"notify interleave":   notNeeded("it only affects how Pacemaker coordinates the instances of a clone"),
-	"multiple-active":     notNeeded("a lease keeps the service from running on two nodes"),
+	"multiple-active":     {convert.Otherwise, "hanode probes the standbys and stops a resource that it finds there, as with stop_unexpected. It does not restart the one on the active node"},
 	"requires":            notNeeded("a service always needs a quorum, and its fence key says whether it needs power fencing"),
 	"description comment": notNeeded("a description has no effect"),
 	"allow-migrate":       {convert.Otherwise, "hanode has no live migration. It stops the service and starts it on the other node"},

@@ -2,6 +2,7 @@ package pacemaker
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -17,10 +18,11 @@ import (
 // device is a STONITH resource.
 type device struct {
 	*resource
-	plugs   map[*node]string // its targets; "": the agent's parameters identify the node
-	text    string           // the keys other than nodes, plugs and level
-	secrets []string
-	levels  map[int][]*node
+	plugs    map[*node]string // its targets; "": the agent's parameters identify the node
+	text     string           // the keys other than nodes, plugs and level
+	secrets  []string
+	levels   map[int][]*node
+	staysOff error // why it does not reboot a node, although the CIB asks for that
 }
 
 func (c *converter) fencingSwitch() *element {
@@ -120,11 +122,6 @@ func (c *converter) device(r *resource) *device {
 		r.refuse("pcmk_off_action replaces the off action, which hanode needs")
 	}
 	c.targets(d)
-	action := "reboot"
-	if oneOf(c.fenceAction(r).Get("value"), "off poweroff") {
-		action = "off"
-	}
-	d.text = fmt.Sprintf("action = %q\n", action)
 	if timeout, ok := duration(c.fenceTimeout(r).Get("value")); ok {
 		d.text += "timeout = " + convert.Duration(min(max(timeout, time.Second), 10*time.Minute)) + "\n"
 	}
@@ -153,7 +150,24 @@ func (c *converter) device(r *resource) *device {
 			r.refuse(problems[0].What + " (" + problems[0].Remedy + ")")
 		}
 	}
+	action := "off"
+	if r.why == "" && !oneOf(c.fenceAction(r).Get("value"), "off poweroff") { // the parser has accepted the agent's name
+		if d.staysOff = c.maySwitchOn(r); d.staysOff == nil {
+			action = "reboot"
+		}
+	}
+	d.text = fmt.Sprintf("action = %q\n", action) + d.text
 	return d
+}
+
+func (c *converter) maySwitchOn(r *resource) error {
+	switch {
+	case r.meta.value("provides") == "unfencing":
+		return errors.New("the device provides unfencing, so a fenced node keeps running")
+	case c.askAgent == nil:
+		return errors.New("the agent's metadata is not available")
+	}
+	return c.askAgent(r.agent)
 }
 
 func (d *device) covers(n *node) bool {
@@ -228,7 +242,13 @@ func (c *converter) reportDevice(d *device) {
 	for r := d.resource; r != nil; r = r.parent {
 		c.tell(r.element, convert.Carried, block)
 	}
-	c.tell(c.fenceAction(d.resource), convert.Carried, "action of the fence devices")
+	if d.staysOff == nil {
+		c.tell(c.fenceAction(d.resource), convert.Carried, "action of the fence devices")
+	} else {
+		text := fmt.Sprintf(`%s has action = "off", because %v. Switch a fenced node on manually, once it is off or has rebooted`, block, d.staysOff)
+		c.tell(d.element, convert.Otherwise, text)
+		c.tell(c.fenceAction(d.resource), convert.Otherwise, text)
+	}
 	if _, ok := duration(c.fenceTimeout(d.resource).Get("value")); ok {
 		c.tell(c.fenceTimeout(d.resource), convert.Otherwise, "timeout of the fence devices, which applies to each run of an agent")
 	}

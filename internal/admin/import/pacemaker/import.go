@@ -27,6 +27,9 @@ type Input struct {
 	CIB   *cib.Element
 	DRBD  []*drbd.Statement // the top level of all files, with includes replaced by their content
 	Names map[string]string // member names by Pacemaker node name, where they differ from the default
+
+	// MaySwitchOn returns nil if the metadata of a fence agent permits action = "reboot". Without it, no agent does.
+	MaySwitchOn func(agent string) error
 }
 
 // Result is the outcome of an import.
@@ -52,6 +55,7 @@ type node struct {
 
 type converter struct {
 	report
+	askAgent    func(agent string) error // Input.MaySwitchOn
 	config      *element
 	ids         map[string]*element
 	nodes       []*node
@@ -71,7 +75,7 @@ type converter struct {
 
 // Import converts a setup.
 func Import(in Input) (*Result, error) {
-	c := &converter{report: newReport(in.File), config: cmp.Or(in.CIB.Child("configuration"), in.CIB), ids: map[string]*element{},
+	c := &converter{report: newReport(in.File), askAgent: in.MaySwitchOn, config: cmp.Or(in.CIB.Child("configuration"), in.CIB), ids: map[string]*element{},
 		resources: map[string]*resource{}, fenced: map[*node]bool{}}
 	c.config.Walk(func(e *element) bool {
 		if id := e.Get("id"); id != "" && c.ids[id] == nil && !slices.Contains([]string{"resource_ref", "obj_ref", "role", "node"}, e.Name) {

@@ -29,7 +29,7 @@ func parse(t testing.TB, xml, res string) Input {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return Input{File: "cib.xml", CIB: root, DRBD: statements}
+	return Input{File: "cib.xml", CIB: root, DRBD: statements, MaySwitchOn: func(string) error { return nil }}
 }
 
 func mustImport(t testing.TB, in Input) *Result {

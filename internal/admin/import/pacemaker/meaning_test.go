@@ -1,6 +1,7 @@
 package pacemaker
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -143,5 +144,23 @@ func TestBadFilesAreRefusedWithoutQuotingThem(t *testing.T) {
 	set := `<resource_set sequential="false">` + strings.Repeat(`<resource_ref id="x"/>`, 5000) + "</resource_set>"
 	if _, err := Import(parse(t, document("", unit("x"), "<rsc_order>"+set+set+"</rsc_order>", ""), "")); err != errTooComplex {
 		t.Errorf("25 million pairs: %v", err)
+	}
+}
+
+func TestADeviceRebootsOnlyIfItsAgentPermitsIt(t *testing.T) {
+	device := stonith("f", "pcmk_host_list=a")
+	for why, c := range map[string]struct {
+		device string
+		ask    func(string) error
+	}{
+		"it only disconnects": {device, func(string) error { return errors.New("it only disconnects") }},
+		"is not available":    {device, nil},
+		"provides unfencing":  {strings.Replace(device, "</primitive>", meta("provides=unfencing")+"</primitive>", 1), func(string) error { return nil }},
+	} {
+		in := parse(t, document("stonith-action=reboot", c.device+unit("x"), "", ""), "")
+		in.MaySwitchOn = c.ask
+		if got := render(mustImport(t, in)); strings.Contains(got, `= "reboot"`) || !strings.Contains(got, why) {
+			t.Errorf("want the action off and %q in:\n%s", why, got)
+		}
 	}
 }
