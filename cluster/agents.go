@@ -144,3 +144,20 @@ func (s *ServiceSpec) PersistentProcesses() []*ProcessSpec {
 	}
 	return out
 }
+
+// ExclusiveAgents returns the processes with an OCF agent whose resource must not be active on a standby, in start order.
+func (s *ServiceSpec) ExclusiveAgents() []*ProcessSpec {
+	var out []*ProcessSpec
+	for i := range s.Processes {
+		if p := &s.Processes[i]; p.OCF != "" && s.Run != "everywhere" {
+			out = append(out, p)
+		}
+	}
+	return out
+}
+
+// PreparesFor reports whether the service sets something up before a process starts, which therefore exists only on the active node.
+func (s *ServiceSpec) PreparesFor(process string) bool {
+	return len(s.Volumes)+len(s.Disks) > 0 || len(s.Processes) > 0 && s.Processes[0].Name != process ||
+		slices.ContainsFunc(s.Hooks, func(h HookSpec) bool { return h.At == "before-start" })
+}

@@ -19,19 +19,43 @@ import (
 	"github.com/hanode/hanode/internal/base/mounts"
 )
 
-// ErrForeignMount is in the error about a mount that the ledger does not list.
-var ErrForeignMount = errors.New("not by hanode for this service")
+// ErrForeign is in the error about a mount or another resource that the ledger does not list.
+var ErrForeign = errors.New("not by hanode for this service")
 
-// deviceNumber returns major:minor of a block device.
-func deviceNumber(path string) (string, error) {
-	var st unix.Stat_t
-	if err := unix.Stat(path, &st); err != nil {
-		return "", fmt.Errorf("%s: %w", path, err)
+// disk is a shared disk in a record.
+type disk struct {
+	cluster.DiskSpec
+	Mounted *device `json:"mounted,omitempty"` // nil in a record of a version that knew only the name
+}
+
+// identify finds the device of a disk that was recorded only by its name. What is mounted on its path takes precedence over that name.
+func (d *disk) identify() error {
+	found, err := mountsOf(nil, mountPoint(&d.DiskSpec))
+	if err != nil {
+		return err
 	}
-	if st.Mode&unix.S_IFMT != unix.S_IFBLK {
-		return "", fmt.Errorf("%s is not a block device", path)
+	if len(found) > 0 && found[0].Point == mountPoint(&d.DiskSpec) && numberOf(found[0]) != 0 {
+		d.Mounted = newDevice(found[0].Source, numberOf(found[0]))
+		return nil
 	}
-	return fmt.Sprintf("%d:%d", unix.Major(uint64(st.Rdev)), unix.Minor(uint64(st.Rdev))), nil
+	d.Mounted, err = findDevice(d.Device)
+	return err
+}
+
+// isMounted reports whether the recorded device is mounted on the disk's path.
+func (d *disk) isMounted() (bool, error) {
+	found, err := mountsOf(d.Mounted, "")
+	return slices.ContainsFunc(found, func(m mounts.Mount) bool { return m.Point == mountPoint(&d.DiskSpec) }), err
+}
+
+// serves reports whether a recorded disk can stay in use for a disk of the spec. While it is mounted, its name may point anywhere.
+func (d *disk) serves(next cluster.DiskSpec) bool {
+	if d.Device != next.Device || d.Path != next.Path {
+		return false
+	}
+	mounted, _ := d.isMounted() // after an error, the name decides
+	named, _ := findDevice(d.Device)
+	return mounted || d.Mounted.is(named)
 }
 
 func within(top, path string) bool { return path == top || strings.HasPrefix(path, top+"/") }
@@ -44,34 +68,27 @@ func mountPoint(d *cluster.DiskSpec) string {
 	return d.Path
 }
 
-// mountsOf returns the mounts of a disk's device. With covering, it adds all mounts at and below its path, which also finds the disk after
-// its device has disappeared.
-func mountsOf(d *cluster.DiskSpec, covering bool) ([]mounts.Mount, error) {
+// mountsOf returns the mounts of a device, and all mounts at and below point. Either may be omitted.
+func mountsOf(d *device, point string) ([]mounts.Mount, error) {
 	all, err := mounts.List()
-	number, _ := deviceNumber(d.Device)
-	point := mountPoint(d)
 	return slices.DeleteFunc(all, func(m mounts.Mount) bool {
-		same := m.Dev == number
-		if m.Type == "btrfs" && number != "" { // its mounts have anonymous device numbers
-			source, _ := deviceNumber(m.Source)
-			same = source == number
-		}
-		return !same && !(covering && within(point, m.Point))
+		return !(d != nil && numberOf(m) == d.Number || point != "" && within(point, m.Point))
 	}), err
 }
 
 // CheckDisk returns why this node could not mount a disk for a service. It changes nothing, and does not open the device.
 func CheckDisk(stateDir, service string, d *cluster.DiskSpec) error {
-	if _, err := deviceNumber(d.Device); err != nil {
+	named, err := findDevice(d.Device)
+	if err != nil {
 		return err
 	}
 	before := recorded(stateDir, service, d)
-	found, err := mountsOf(d, true)
+	found, err := mountsOf(named, mountPoint(d))
 	if err != nil || before || recorded(stateDir, service, d) {
 		return err
 	}
 	if len(found) > 0 {
-		return fmt.Errorf("%s is mounted on %s, but %w", found[0].Source, found[0].Point, ErrForeignMount)
+		return fmt.Errorf("%s is mounted on %s, but %w", found[0].Source, found[0].Point, ErrForeign)
 	}
 	if info, err := os.Lstat(d.Path); err == nil && !info.IsDir() {
 		return fmt.Errorf("%s is not a directory", d.Path)
@@ -82,20 +99,20 @@ func CheckDisk(stateDir, service string, d *cluster.DiskSpec) error {
 // recorded reports whether the ledger lists the device of a disk.
 func recorded(stateDir, service string, d *cluster.DiskSpec) bool {
 	r, err := read(stateDir, service)
-	return err == nil && slices.ContainsFunc(r.Disks, func(e cluster.DiskSpec) bool { return e.Device == d.Device })
+	return err == nil && slices.ContainsFunc(r.Disks, func(e disk) bool { return e.Device == d.Device })
 }
 
 // mount mounts a disk unless it is mounted. It returns only when mount(8) has exited, so nothing is mounted later.
-func mount(ctx context.Context, d *cluster.DiskSpec, group *cgroup.Group) error {
-	found, err := mountsOf(d, false)
-	if err != nil || slices.ContainsFunc(found, func(m mounts.Mount) bool { return m.Point == mountPoint(d) }) {
+func mount(ctx context.Context, d *disk, group *cgroup.Group) error {
+	mounted, err := d.isMounted()
+	if err != nil || mounted {
 		return err
 	}
 	if err := os.MkdirAll(d.Path, 0o755); err != nil {
 		return err
 	}
 	options := strings.Join(append([]string{"nosuid", "nodev"}, d.Options...), ",")
-	p := launch.Program{Argv: []string{"mount", "-t", d.Type, "-o", options, d.Device, d.Path}, Env: launch.BaseEnv("", "")}
+	p := launch.Program{Argv: []string{"mount", "-t", d.Type, "-o", options, d.Mounted.Node, d.Path}, Env: launch.BaseEnv("", "")}
 	if group != nil && group.Cgroups() {
 		if p.Cgroup, err = group.Sub("@mount"); err != nil { // no process can have this name
 			return err
@@ -116,30 +133,24 @@ func ownMounts(found []mounts.Mount, point string) []mounts.Mount {
 }
 
 // unmount removes all mounts of a disk, and confirms that the kernel has released the device.
-func unmount(ctx context.Context, d *cluster.DiskSpec, log *slog.Logger) error {
+func unmount(ctx context.Context, d *disk, log *slog.Logger) error {
 	ctx, cancel := context.WithTimeout(ctx, d.Timeout)
 	defer cancel()
-	found, err := mountsOf(d, true)
+	used, point := d.Mounted, mountPoint(&d.DiskSpec)
+	if named, err := findDevice(d.Device); err == nil && used.replaced() {
+		used = named // /etc/fstab may have mounted it again
+	}
+	found, err := mountsOf(used, point)
 	if err != nil {
 		return err
 	}
-	for _, m := range slices.Backward(ownMounts(found, mountPoint(d))) {
+	for _, m := range slices.Backward(ownMounts(found, point)) {
 		if err := launch.Succeed(ctx, launch.Program{Argv: []string{"umount", "--no-canonicalize", m.Point}, Env: launch.BaseEnv("", "")}); err != nil {
 			killUsers(m.Point, log)
 			return err
 		}
 	}
-	// An exclusive open fails while the file system is in use anywhere: in another mount namespace, or after a lazy unmount.
-	fd, err := unix.Open(d.Device, unix.O_RDONLY|unix.O_EXCL|unix.O_CLOEXEC, 0)
-	switch {
-	case err == nil:
-		return unix.Close(fd)
-	case errors.Is(err, unix.EBUSY):
-		return fmt.Errorf("%s is still in use, for example in a container's mount namespace", d.Device)
-	case errors.Is(err, unix.ENOENT), errors.Is(err, unix.ENXIO), errors.Is(err, unix.ENODEV):
-		return nil // the device is gone, and so is its mount
-	}
-	return fmt.Errorf("cannot open %s: %w", d.Device, err)
+	return used.confirmReleased()
 }
 
 // killUsers kills the processes of this mount namespace that keep a mount busy, because the alternative is to power off the node. It reads

@@ -29,8 +29,29 @@ import (
 
 // record is the content of a service's file.
 type record struct {
-	Disks  []cluster.DiskSpec    `json:"disks,omitempty"`
-	Agents []cluster.ProcessSpec `json:"agents,omitempty"`
+	Disks  []disk  `json:"disks,omitempty"`
+	Agents []agent `json:"agents,omitempty"`
+}
+
+// agent is a process with a lasting effect in a record.
+type agent struct {
+	cluster.ProcessSpec
+	Hostname string  `json:"hostname,omitempty"`
+	Mounted  *device `json:"mounted,omitempty"` // by Filesystem, whose monitor sees only one mount namespace
+}
+
+func newAgent(sv *cluster.ServiceSpec, p *cluster.ProcessSpec) agent {
+	a := agent{ProcessSpec: *p, Hostname: sv.Hostname}
+	if d, err := findDevice(p.Params["device"]); err == nil && p.OCF == "heartbeat:Filesystem" {
+		if found, err := mountsOf(d, ""); err == nil && len(found) == 0 { // otherwise the device has other users, which stay
+			a.Mounted = d
+		}
+	}
+	return a
+}
+
+func (a agent) is(p *cluster.ProcessSpec) bool {
+	return a.Name == p.Name && a.OCF == p.OCF && maps.Equal(a.Params, p.Params)
 }
 
 // Config says where a ledger is and whom it notifies.
@@ -39,6 +60,9 @@ type Config struct {
 	Log      *slog.Logger
 	Report   func(service string, attempt int, err error) // called after each attempt to clean up; the first is 1
 	Group    func() *cgroup.Group                         // below which the agents run; may be nil, or return nil
+
+	// AwaitOthers returns an error unless the other nodes are free of a service's lasting effects, before a tenure creates its own. May be nil.
+	AwaitOthers func(context.Context, *cluster.ServiceSpec) error
 }
 
 // Ledger is the lasting effects on one node.
@@ -50,6 +74,7 @@ type Ledger struct {
 
 	mu       sync.Mutex
 	services map[string]*entry // those that have a file, or are about to get one
+	records  map[string]record // the last one that this run has written, so that deleting a file releases nothing; empty after the cleanup
 }
 
 type entry struct {
@@ -74,7 +99,7 @@ func Open(cfg Config) (*Ledger, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("cannot read the list of shared resources: %w", err)
 	}
-	l := &Ledger{cfg: cfg, services: map[string]*entry{}}
+	l := &Ledger{cfg: cfg, services: map[string]*entry{}, records: map[string]record{}}
 	l.ctx, l.stop = context.WithCancel(context.Background())
 	for _, f := range files {
 		if service, ok := strings.CutSuffix(f.Name(), ".json"); ok {
@@ -91,29 +116,29 @@ func Open(cfg Config) (*Ledger, error) {
 // Acquire records the lasting effects of a service, and mounts its disks with programs that run below group. It first waits until those of
 // an earlier tenure are gone. It may be repeated within a tenure while the service's processes are stopped. Release must follow even an error.
 func (l *Ledger) Acquire(ctx context.Context, sv *cluster.ServiceSpec, group *cgroup.Group) error {
-	r := record{Disks: sv.Disks}
-	for _, p := range sv.PersistentProcesses() {
-		r.Agents = append(r.Agents, *p)
-	}
-	if l.used(sv.Name) {
-		if err := l.stopDropped(ctx, sv.Name, r); err != nil {
-			return err
-		}
-	} else {
-		if len(r.Disks)+len(r.Agents) == 0 {
+	if !l.used(sv.Name) {
+		if len(sv.Disks)+len(sv.PersistentProcesses()) == 0 {
 			return nil
 		}
 		if err := l.WaitClean(ctx, sv); err != nil {
 			return err
 		}
+		if l.cfg.AwaitOthers != nil {
+			if err := l.cfg.AwaitOthers(ctx, sv); err != nil {
+				return err
+			}
+		}
 		l.mu.Lock()
 		l.services[sv.Name] = &entry{used: true, clean: make(chan struct{})}
 		l.mu.Unlock()
 	}
-	for i := range r.Disks { // before the file names them, so that no foreign mount is ever removed
-		if err := CheckDisk(l.cfg.StateDir, sv.Name, &r.Disks[i]); err != nil {
-			return fmt.Errorf("disk %s: %w", r.Disks[i].Name, err)
-		}
+	kept, err := l.removeDropped(ctx, sv)
+	if err != nil {
+		return err
+	}
+	r, err := l.recordOf(sv, kept)
+	if err != nil {
+		return err
 	}
 	if err := l.noteStarts(sv.Name, r.Agents, group); err != nil {
 		return err
@@ -129,21 +154,48 @@ func (l *Ledger) Acquire(ctx context.Context, sv *cluster.ServiceSpec, group *cg
 	return nil
 }
 
-// stopDropped stops the recorded agents that a new spec no longer has, because the next record will not list them.
-func (l *Ledger) stopDropped(ctx context.Context, service string, next record) error {
-	old, err := read(l.cfg.StateDir, service)
-	if err != nil {
-		return err
+// removeDropped removes the recorded effects that the next record will not list, and returns the others.
+func (l *Ledger) removeDropped(ctx context.Context, sv *cluster.ServiceSpec) (kept record, _ error) {
+	old, _ := l.written(sv.Name)
+	var dropped record
+	part := map[bool]*record{true: &kept, false: &dropped}
+	for _, a := range old.Agents {
+		r := part[slices.ContainsFunc(sv.PersistentProcesses(), a.is)]
+		r.Agents = append(r.Agents, a)
 	}
-	return l.stopAgents(ctx, service, slices.DeleteFunc(old.Agents, func(p cluster.ProcessSpec) bool {
-		return slices.ContainsFunc(next.Agents, func(q cluster.ProcessSpec) bool {
-			return p.Name == q.Name && p.OCF == q.OCF && maps.Equal(p.Params, q.Params)
-		})
-	}))
+	for _, d := range old.Disks {
+		r := part[slices.ContainsFunc(sv.Disks, d.serves)]
+		r.Disks = append(r.Disks, d)
+	}
+	if err := l.undo(ctx, sv.Name, dropped); err != nil || len(dropped.Disks) == 0 {
+		return kept, err
+	}
+	return kept, l.write(sv.Name, kept) // CheckDisk trusts the names in the file
+}
+
+// recordOf identifies the devices of a service. Those in kept are not looked up again.
+func (l *Ledger) recordOf(sv *cluster.ServiceSpec, kept record) (r record, _ error) {
+	for _, p := range sv.PersistentProcesses() {
+		a := newAgent(sv, p)
+		if i := slices.IndexFunc(kept.Agents, func(k agent) bool { return k.is(p) }); i >= 0 {
+			a.Mounted = cmp.Or(kept.Agents[i].Mounted, a.Mounted)
+		}
+		r.Agents = append(r.Agents, a)
+	}
+	for _, d := range sv.Disks {
+		named, err := findDevice(d.Device)
+		if i := slices.IndexFunc(kept.Disks, func(k disk) bool { return k.Device == d.Device }); i >= 0 {
+			named = kept.Disks[i].Mounted
+		} else if err := cmp.Or(err, CheckDisk(l.cfg.StateDir, sv.Name, &d)); err != nil { // so that no foreign mount is ever recorded and removed
+			return r, fmt.Errorf("disk %s: %w", d.Name, err)
+		}
+		r.Disks = append(r.Disks, disk{d, named})
+	}
+	return r, nil
 }
 
 // noteStarts remembers the cgroups in which the supervisor runs the start actions.
-func (l *Ledger) noteStarts(service string, agents []cluster.ProcessSpec, group *cgroup.Group) error {
+func (l *Ledger) noteStarts(service string, agents []agent, group *cgroup.Group) error {
 	if group == nil {
 		return nil
 	}
@@ -178,15 +230,31 @@ func (l *Ledger) startHasEnded(service, process string) error {
 	return err
 }
 
-func (l *Ledger) stopAgents(ctx context.Context, service string, agents []cluster.ProcessSpec) error {
-	for _, p := range slices.Backward(agents) {
-		var parent *cgroup.Group
-		if l.cfg.Group != nil {
-			parent = l.cfg.Group()
+func (l *Ledger) group() *cgroup.Group {
+	if l.cfg.Group == nil {
+		return nil
+	}
+	return l.cfg.Group()
+}
+
+// undo stops the agents and unmounts the disks of a record in reverse order, and confirms each step.
+func (l *Ledger) undo(ctx context.Context, service string, r record) error {
+	for _, a := range slices.Backward(r.Agents) {
+		stuck := l.startHasEnded(service, a.Name) // before the probe. The stop runs anyway, because it may unblock that process.
+		if err := cmp.Or(ocf.EnsureStopped(ctx, &cluster.ServiceSpec{Name: service, Hostname: a.Hostname}, &a.ProcessSpec, l.group()), stuck); err != nil {
+			return fmt.Errorf("cannot stop process %s: %w", a.Name, err)
 		}
-		stuck := l.startHasEnded(service, p.Name) // before the probe. The stop runs anyway, because it may unblock that process.
-		if err := cmp.Or(ocf.EnsureStopped(ctx, service, &p, parent), stuck); err != nil {
-			return fmt.Errorf("cannot stop process %s: %w", p.Name, err)
+	}
+	for _, d := range slices.Backward(r.Disks) {
+		if err := unmount(ctx, &d, l.cfg.Log); err != nil {
+			return fmt.Errorf("cannot unmount disk %s: %w", d.Name, err)
+		}
+	}
+	for _, a := range r.Agents { // last, because several agents can mount one device
+		if a.Mounted != nil {
+			if err := a.Mounted.confirmReleased(); err != nil {
+				return fmt.Errorf("cannot stop process %s: %w", a.Name, err)
+			}
 		}
 	}
 	return nil
@@ -206,6 +274,32 @@ func read(stateDir, service string) (r record, err error) {
 		return r, fmt.Errorf("cannot read %s; release the resources manually, then delete that file: %w", file, err)
 	}
 	return r, nil
+}
+
+// current returns the record of a service. It identifies the disks that an earlier version has recorded, and saves the result, because an
+// unmount removes the evidence.
+func (l *Ledger) current(service string) (record, error) {
+	r, ok := l.written(service)
+	if ok {
+		return r, nil
+	}
+	r, err := read(l.cfg.StateDir, service)
+	if err != nil || !slices.ContainsFunc(r.Disks, func(d disk) bool { return d.Mounted == nil }) {
+		return r, err
+	}
+	for i := range r.Disks {
+		if err := r.Disks[i].identify(); err != nil {
+			return r, fmt.Errorf("cannot identify the device of disk %s: %w. Restore that name, or reboot the node and delete %s", r.Disks[i].Name, err, fileOf(l.cfg.StateDir, service))
+		}
+	}
+	return r, l.write(service, r)
+}
+
+func (l *Ledger) written(service string) (record, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	r, ok := l.records[service]
+	return r, ok
 }
 
 func (l *Ledger) used(service string) bool {
@@ -245,6 +339,9 @@ func (l *Ledger) Release(service string) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		delete(l.services, service)
+		if _, ok := l.records[service]; ok {
+			l.records[service] = record{}
+		}
 		close(e.clean)
 	})
 }
@@ -267,16 +364,49 @@ func (l *Ledger) WaitClean(ctx context.Context, sv *cluster.ServiceSpec) error {
 	}
 }
 
-// Confirm returns nil when nothing of a service remains on this node. A disk that somebody else has mounted here counts as remaining.
+// Confirm returns nil when nothing of a service remains on this node. A disk that somebody else has mounted here counts as remaining. Unless
+// this run has written the record, the file may have been deleted, so the devices and agents of the spec are examined too.
 func (l *Ledger) Confirm(ctx context.Context, sv *cluster.ServiceSpec) error {
 	if err := l.WaitClean(ctx, sv); err != nil {
 		return err
 	}
-	for i := range sv.Disks {
-		if found, err := mountsOf(&sv.Disks[i], false); err != nil {
+	if _, ok := l.written(sv.Name); ok {
+		return findMounted(sv)
+	}
+	if err := FindActive(ctx, sv, sv.PersistentProcesses(), l.group); err != nil {
+		return err
+	}
+	for _, d := range sv.Disks {
+		if named, err := findDevice(d.Device); err == nil && !l.Has(sv.Name) { // an exclusive open would disturb a new tenure's mount
+			if err := named.confirmReleased(); errors.Is(err, errInUse) {
+				return fmt.Errorf("%w, but %w", err, ErrForeign)
+			}
+		}
+	}
+	return nil
+}
+
+// FindActive returns an error if a disk of a service is mounted on this node, or if the agent of one of the processes reports its resource as
+// active. It changes nothing. The agents run below parent.
+func FindActive(ctx context.Context, sv *cluster.ServiceSpec, processes []*cluster.ProcessSpec, parent func() *cgroup.Group) error {
+	if err := findMounted(sv); err != nil {
+		return err
+	}
+	for _, p := range processes {
+		if ocf.Probe(ctx, sv, p, parent()).Active() {
+			return fmt.Errorf("the resource of process %s (%s) was started, but %w", p.Name, p.OCF, ErrForeign)
+		}
+	}
+	return ctx.Err()
+}
+
+func findMounted(sv *cluster.ServiceSpec) error {
+	for _, d := range sv.Disks {
+		named, _ := findDevice(d.Device) // only the record knows a device that has no name
+		if found, err := mountsOf(named, ""); err != nil {
 			return err
 		} else if len(found) > 0 {
-			return fmt.Errorf("%s is mounted on %s, but %w", sv.Disks[i].Device, found[0].Point, ErrForeignMount)
+			return fmt.Errorf("%s is mounted on %s, but %w", d.Device, found[0].Point, ErrForeign)
 		}
 	}
 	return nil
@@ -294,19 +424,14 @@ func (l *Ledger) Close(ctx context.Context) {
 	l.stop()
 }
 
-// remove stops the agents and unmounts the disks in reverse order, and deletes the file when all of that is confirmed.
+// remove deletes the file of a service when all that it lists is confirmed to be gone.
 func (l *Ledger) remove(service string) error {
-	r, err := read(l.cfg.StateDir, service)
+	r, err := l.current(service)
 	if err != nil {
 		return err
 	}
-	if err := l.stopAgents(l.ctx, service, r.Agents); err != nil {
+	if err := l.undo(l.ctx, service, r); err != nil {
 		return err
-	}
-	for _, d := range slices.Backward(r.Disks) {
-		if err := unmount(l.ctx, &d, l.cfg.Log); err != nil {
-			return fmt.Errorf("cannot unmount disk %s: %w", d.Name, err)
-		}
 	}
 	// If a power loss undoes this, the cleanup is repeated.
 	if err := os.Remove(fileOf(l.cfg.StateDir, service)); !errors.Is(err, fs.ErrNotExist) {
@@ -317,6 +442,9 @@ func (l *Ledger) remove(service string) error {
 
 // write replaces the file of a service durably.
 func (l *Ledger) write(service string, r record) error {
+	l.mu.Lock()
+	l.records[service] = r
+	l.mu.Unlock()
 	text, err := json.Marshal(r)
 	if err != nil {
 		return err

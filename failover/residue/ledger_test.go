@@ -17,6 +17,7 @@ import (
 	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/base/mounts"
+	"github.com/hanode/hanode/internal/test/nstest"
 	"github.com/hanode/hanode/internal/test/tier"
 )
 
@@ -26,12 +27,14 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, launch.Child(os.Args[2:]))
 		os.Exit(127)
 	}
+	nstest.PrivateMounts()
 	os.Exit(m.Run())
 }
 
 // testAgent manages a file. While the file "stuck" exists, its stop action reports success without any effect.
 const testAgent = `#!/bin/sh
 cd "$OCF_ROOT"
+[ "$HANODE_SERVICE" = db ] || exit 7
 case $1 in
   monitor) test -e "$OCF_RESKEY_file" || exit 7 ;;
   stop) test -e stuck || { rm "$OCF_RESKEY_file"; printf '%s ' "$OCF_RESKEY_file" >>stops; } ;;
@@ -183,5 +186,40 @@ func TestACleanupLeavesOtherDisksAlone(t *testing.T) {
 	}
 	if got := ownMounts([]mounts.Mount{root, disk, bind}, "/srv/db"); !slices.Equal(got, []mounts.Mount{disk, bind}) {
 		t.Errorf("got %v, want the disk and its bind mount", got)
+	}
+}
+
+func TestAMissingFileReleasesNoAgent(t *testing.T) {
+	b, sv := newBed(t), withAgents("mount")
+	l := b.open()
+	b.must(l.Acquire(t.Context(), sv, nil))
+	b.create("mount")
+	b.must(os.RemoveAll(directory(b.dir)))
+	if err := b.open().Confirm(t.Context(), sv); !errors.Is(err, ErrForeign) {
+		t.Errorf("after a restart: got %v", err)
+	}
+	agent := b.dir + "/resource.d/test/file"
+	b.must(os.Rename(agent, agent+".away"))
+	l.Release("db")
+	b.refuses(l, sv, "not installed")
+	b.must(os.Rename(agent+".away", agent))
+	b.must(l.Confirm(t.Context(), sv))
+	b.stopped("mount")
+}
+
+// refuses waits for a failed cleanup.
+func (b *bed) refuses(l *Ledger, sv *cluster.ServiceSpec, want string) {
+	b.Helper()
+	confirmed := make(chan error, 1)
+	ctx, cancel := context.WithCancel(b.Context())
+	defer cancel()
+	go func() { confirmed <- l.Confirm(ctx, sv) }()
+	var err error
+	select {
+	case err = <-confirmed:
+	case err = <-b.failures:
+	}
+	if err == nil || !strings.Contains(err.Error(), want) {
+		b.Fatalf("got %v, want %q", err, want)
 	}
 }

@@ -78,6 +78,7 @@ func (p *proc) followAgent(r *run, endTurn func()) {
 	a := r.agent
 	defer a.abort()
 	defer a.output.Close()
+	release := claimResources(p.s.cfg.Service)
 	failure := a.start()
 	endTurn()
 	if failure == "" && a.wanted.Err() == nil {
@@ -89,6 +90,7 @@ func (p *proc) followAgent(r *run, endTurn func()) {
 		p.post(func() { p.agentFailed(r, failure) })
 	}
 	stopped := a.cleanUp()
+	release()
 	at := rt.Now()
 	p.post(func() {
 		if r.failed = cmp.Or(failure, "stopped"); a.notStopped != nil {
@@ -118,7 +120,7 @@ func (a *agentRun) start() (failure string) {
 	// A start action succeeds without doing anything if the resource already runs, and it would then run outside the cgroup.
 	if !a.probe(a.wanted).Stopped() {
 		stop := a.run(a.wanted, ocf.Call{Action: ocf.Stop, Timeout: a.p.stopTimeout()})
-		if probe := a.probe(a.wanted); probe.Running() {
+		if probe := a.probe(a.wanted); probe.Active() {
 			return fmt.Sprintf("%s is already running outside hanode's control and cannot be stopped: %v", a.resource.Agent, ocf.ConfirmStopped(stop, probe))
 		}
 	}

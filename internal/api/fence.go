@@ -10,7 +10,7 @@ var (
 		Summary: "Confirms that a node was powered off manually, so that services with required fencing can fail over."},
 		func(r FenceRequest) []string { return []string{OffPhrase(r.Node)} })
 	OpFenceProbe = Define[FenceProbeRequest, *FenceProbe](Operation{Name: "fence probe", Route: "POST /v1/fence/probe", Role: RoleMember,
-		Summary: "Tests a fence device or a watchdog on this node. Nodes call it on each other during `apply` and `fence test`."})
+		Summary: "Tests a fence device, a watchdog or shared resources on this node. Nodes call it on each other during `apply`, `fence test` and a start."})
 )
 
 // FenceRequest names the node to test or to confirm.
@@ -24,11 +24,13 @@ type FenceProbeRequest struct {
 	Device   []byte `json:"device" doc:"The compiled fence_device block."`
 	Target   string `json:"target" doc:"The node whose status to query."`
 	Watchdog string `json:"watchdog" doc:"A watchdog device to check instead."`
+	Service  string `json:"service,omitempty" doc:"Service whose shared disks and lasting OCF resources must not be active on this node."`
 }
 
 // FenceProbe is the result of one test.
 type FenceProbe struct {
-	Error string `json:"error"` // "": passed
+	Error   string `json:"error"` // "": passed
+	Warning string `json:"warning,omitempty"`
 }
 
 // FenceNode is the power fencing of one node.

@@ -170,7 +170,7 @@ func TestEnsureStoppedBelievesOnlyTheProbe(t *testing.T) {
 		want          string
 	}{{0, 7, ""}, {5, 7, ""}, {0, 0, "still running"}, {0, 1, "cannot confirm"}, {1, 7, "stop returned 1"}, {6, 6, "stop returned 6"}} {
 		install(t, fmt.Sprintf("[ $1 = stop ] && touch $0.stopped && exit %d; [ -e $0.stopped ] || exit 0; exit %d", c.stop, c.monitor))
-		if err := EnsureStopped(t.Context(), "svc", &cluster.ProcessSpec{Name: "p", OCF: "test:x"}, nil); (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
+		if err := EnsureStopped(t.Context(), &cluster.ServiceSpec{Name: "svc"}, &cluster.ProcessSpec{Name: "p", OCF: "test:x"}, nil); (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
@@ -223,7 +223,9 @@ until test -s "$OCF_ROOT/pid"; do sleep 0.01; done; exit 7`)
 	for name, run := range map[string]func(){
 		MetaData:    func() { Describe(t.Context(), r.Agent, parent) },
 		ValidateAll: func() { r.Run(t.Context(), Call{Action: ValidateAll, Parent: parent}) },
-		"cleanup":   func() { EnsureStopped(t.Context(), "svc", &cluster.ProcessSpec{Name: "p", OCF: r.Agent}, parent) },
+		"cleanup": func() {
+			EnsureStopped(t.Context(), &cluster.ServiceSpec{Name: "svc"}, &cluster.ProcessSpec{Name: "p", OCF: r.Agent}, parent)
+		},
 	} {
 		run()
 		pid, err := os.ReadFile(Root() + "/pid")

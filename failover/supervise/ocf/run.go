@@ -69,6 +69,11 @@ var ErrTimeout = errors.New("timed out")
 // Running reports whether a monitor found the resource running.
 func (r Result) Running() bool { return r.Code == Success || r.Code == Degraded }
 
+// Active reports whether a monitor found the resource running in any role.
+func (r Result) Active() bool {
+	return r.Running() || r.Code == RunningPromoted || r.Code == FailedPromoted || r.Code == Degraded+1
+}
+
 // Stopped reports whether a monitor found the resource cleanly stopped. If neither Running nor Stopped is true, the state is unknown.
 func (r Result) Stopped() bool { return r.Code == NotRunning }
 

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -49,7 +50,10 @@ func (n *Node) ocfGroup() *cgroup.Group {
 // openLedger begins to remove the shared resources that an earlier run has left. The daemon does not wait for that, so a disk that hangs
 // affects only its own service.
 func (n *Node) openLedger() (err error) {
-	n.ledger, err = residue.Open(residue.Config{StateDir: n.dir.Path, Log: n.log, Group: n.ocfGroup, Report: func(service string, attempt int, err error) {
+	awaitOthers := func(ctx context.Context, sv *cluster.ServiceSpec) error {
+		return n.operator.Preflight.AwaitOthers(ctx, sv)
+	}
+	n.ledger, err = residue.Open(residue.Config{StateDir: n.dir.Path, Log: n.log, Group: n.ocfGroup, AwaitOthers: awaitOthers, Report: func(service string, attempt int, err error) {
 		if err != nil {
 			a := alarm.CleanupFailed.Of(service, n.dir.Identity.Name, oneLine(err))
 			if n.raiseAlarm(a); attempt == cleanupEventAfter {
@@ -93,10 +97,10 @@ func (n *Node) reportCleanup() {
 	})
 }
 
-// confirmCleanup waits for the ledger. The ledger reports its own failures, but not a disk that somebody else has mounted.
+// confirmCleanup waits for the ledger. The ledger reports its own failures, but not a resource that it does not list.
 func (n *Node) confirmCleanup(sv *cluster.ServiceSpec) error {
 	err := n.ledger.Confirm(n.ctx, sv)
-	if errors.Is(err, residue.ErrForeignMount) {
+	if errors.Is(err, residue.ErrForeign) {
 		n.raise(alarm.CleanupFailed, sv.Name, n.dir.Identity.Name, oneLine(err))
 	} else if err == nil {
 		n.clear(alarm.CleanupFailed, sv.Name)
@@ -126,6 +130,8 @@ func (n *Node) doFencing(a decide.Action) {
 		case decide.PowerOn:
 			if err := n.fenceAgents().On(n.ctx, a.Node, a.Devices); err != nil {
 				n.log.Warn("cannot power the fenced node on again", "node", a.Node, "err", err)
+				n.recordEvent(state.Event{Kind: "fence-left-off", Object: a.Node, Severity: "warn",
+					Text: fmt.Sprintf("%s stays fenced. Make sure that it is off or has rebooted, then switch it on manually: %s", a.Node, oneLine(err))})
 			}
 		}
 		return nil

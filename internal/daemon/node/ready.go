@@ -99,6 +99,7 @@ func (n *Node) tendServices(ctx context.Context) error {
 				s.TellHealth()
 			}
 			lookAtGate(s, n.gate.Doubt())
+			n.lookForStrays(s)
 			given[s] = n.tellGuard(s, before[s])
 			s.Tend(n.m.Now())
 		}

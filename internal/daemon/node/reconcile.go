@@ -240,6 +240,7 @@ func (n *Node) startService(w wanted) (err error) {
 		return err
 	}
 	n.lookAt(s)
+	n.lookForStrays(s)
 	n.lookAtNetwork(s)
 	ctx, cancel := context.WithCancel(n.ctx)
 	n.mu.Lock()

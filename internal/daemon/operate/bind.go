@@ -47,8 +47,8 @@ func (b *Backend) bind() api.Handlers {
 	api.OpApply.Bind(h, b.Specs.Apply)
 	api.OpSimulationInput.BindQuiet(h, b.Specs.SimulationInput)
 
-	api.OpValidate.BindQuiet(h, b.preflight.Validate)
-	api.OpFenceProbe.BindQuiet(h, b.preflight.FenceProbe)
+	api.OpValidate.BindQuiet(h, b.Preflight.Validate)
+	api.OpFenceProbe.BindQuiet(h, b.Preflight.FenceProbe)
 
 	api.OpVolumeStatus.Bind(h, b.volumes.Volume)
 	api.OpVolume.Bind(h, b.volumes.Volume)

@@ -46,11 +46,12 @@ type Backend struct {
 	Specs    *specs.Handlers
 	Sites    *sites.Handlers
 
-	volumes   *volumes.Handlers
-	upkeep    *upkeep.Handlers
-	preflight *preflight.Checker
-	cfg       Config
-	handlers  api.Handlers
+	Preflight *preflight.Checker
+
+	volumes  *volumes.Handlers
+	upkeep   *upkeep.Handlers
+	cfg      Config
+	handlers api.Handlers
 }
 
 // New connects the parts in the order of their dependencies. It starts nothing.
@@ -65,12 +66,12 @@ func New(cfg Config) *Backend {
 		Recorders: cfg.Archives, RecorderOf: recorderOf}}
 	b.Replicas = &inventory.Surveyor{Deps: inventory.Deps{Self: self, Cluster: cfg.Member, Local: cfg.Services, Peers: others,
 		Sites: cfg.Sites}}
-	b.preflight = &preflight.Checker{Deps: preflight.Deps{Self: self, StateDir: cfg.Dir.Path, NoCgroups: cfg.NoCgroups,
+	b.Preflight = &preflight.Checker{Deps: preflight.Deps{Self: self, StateDir: cfg.Dir.Path, NoCgroups: cfg.NoCgroups,
 		Cluster: cfg.Member, Local: cfg.Services, Peers: others, DataID: cfg.DataID, ProbeFence: cfg.ProbeFence,
 		AgentGroup: cfg.AgentGroup, Untracked: cfg.Untracked}}
 	b.Verifier = verification.New(verification.Deps{Self: self, StateDir: cfg.Dir.Path, Group: cfg.Group,
 		NoCgroups: cfg.NoCgroups, Log: cfg.Log, Cluster: cfg.Member, Local: cfg.Services, API: b, Peers: others,
-		Reporter: b.Reporter, Member: cfg.Member, Sites: cfg.Sites})
+		Reporter: b.Reporter, Member: cfg.Member, Sites: cfg.Sites, AgentGroup: cfg.AgentGroup})
 	b.Reporter.Deps = status.Deps{Self: self, ClusterName: cfg.Dir.Identity.Cluster, Release: cfg.Version,
 		Cluster: cfg.Member, News: cfg.News, Local: cfg.Services, Moves: cfg.Moves, IncidentLog: cfg.Incidents,
 		Peers: others, Replicas: b.Replicas, Points: points, Verifier: b.Verifier, Member: cfg.Member,
@@ -95,12 +96,12 @@ func New(cfg Config) *Backend {
 		Reporter: b.Reporter, Member: cfg.Member, Mesh: cfg.Member.Mesh(), Raft: cfg.Member.Group(), Sites: cfg.Sites,
 		Alerts: cfg.Alerts, ActiveAlarms: cfg.Alarms, End: cfg.End, RequestRecovery: cfg.Dir.OrderRecover}}
 	b.Members = &members.Handlers{Deps: members.Deps{Self: self, RootCert: cfg.Dir.PKI.CAs[0], Cluster: cfg.Member, News: cfg.News,
-		Commits: commits, Peers: others, Replicas: b.Replicas, Points: points, Reporter: b.Reporter, Preflight: b.preflight,
+		Commits: commits, Peers: others, Replicas: b.Replicas, Points: points, Reporter: b.Reporter, Preflight: b.Preflight,
 		Verifier: b.Verifier, Services: b.Services, Member: cfg.Member, Mesh: cfg.Member.Mesh(),
 		Raft: cfg.Member.Group(), End: cfg.End}}
 	b.Specs = &specs.Handlers{Deps: specs.Deps{Self: self, Log: cfg.Log, Cluster: cfg.Member, News: cfg.News,
 		Moves: cfg.Moves, Commits: commits, Peers: others, Replicas: b.Replicas, Points: points, Reporter: b.Reporter,
-		Preflight: b.preflight, Verifier: b.Verifier, Services: b.Services, Volumes: b.volumes, Member: cfg.Member,
+		Preflight: b.Preflight, Verifier: b.Verifier, Services: b.Services, Volumes: b.volumes, Member: cfg.Member,
 		Mesh: cfg.Member.Mesh(), Sites: cfg.Sites}}
 	b.Sites = sites.New(sites.Deps{Self: self, StateDir: cfg.Dir.Path, Cluster: cfg.Member,
 		News: cfg.News, Local: cfg.Services, Commits: commits, Peers: others, Replicas: b.Replicas,

@@ -48,18 +48,17 @@ func agentUses(sv *cluster.ServiceSpec) (out []agentUse) {
 	if sv == nil {
 		return nil
 	}
-	prepared := len(sv.Volumes)+len(sv.Disks) > 0 || slices.ContainsFunc(sv.Hooks, func(h cluster.HookSpec) bool { return h.At == "before-start" })
 	for i := range sv.Processes {
 		if p := &sv.Processes[i]; p.OCF != "" {
 			out = append(out, agentUse{Resource: ocf.Of(sv.Name, p), service: sv.Name, block: fmt.Sprintf("process %q", p.Name),
-				allowUnfenced: p.AllowUnfenced || sv.Run == "everywhere", needsService: prepared || i > 0,
+				allowUnfenced: p.AllowUnfenced || sv.Run == "everywhere", needsService: sv.PreparesFor(p.Name),
 				timeouts: []agentTimeout{{ocf.Start, "start_timeout", 0, p.StartTimeout}, {ocf.Stop, "stop_timeout", 0, p.StopTimeout}, {ocf.Monitor, "monitor_timeout", 0, p.MonitorTimeout}}})
 		}
 	}
 	for i := range sv.Checks {
 		if k := &sv.Checks[i]; k.Kind == "ocf" {
 			out = append(out, agentUse{Resource: ocf.OfCheck(sv, k), service: sv.Name, block: fmt.Sprintf("check %q", k.Name),
-				allowUnfenced: true, needsService: prepared || len(sv.Processes) > 0, timeouts: []agentTimeout{{ocf.Monitor, "timeout", k.Depth, k.Timeout}}})
+				allowUnfenced: true, needsService: sv.PreparesFor(""), timeouts: []agentTimeout{{ocf.Monitor, "timeout", k.Depth, k.Timeout}}})
 		}
 	}
 	return out

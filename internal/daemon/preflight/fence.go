@@ -20,6 +20,7 @@ type FenceCheck struct {
 
 	Failure  string // "": passed, unless NotAsked is set
 	NotAsked error  // why By did not run the query
+	Warning  string // why action = "reboot" has no effect
 }
 
 // FenceChecks returns all queries that a spec calls for. s may be nil.
@@ -52,7 +53,8 @@ func (b *Checker) RunFenceChecks(ctx context.Context, checks []FenceCheck) {
 			for i := range same {
 				c := &same[i]
 				device, _ := json.Marshal(c.Device) // a compiled spec always encodes
-				c.Failure, c.NotAsked = b.ProbeOn(ctx, c.By, api.FenceProbeRequest{Device: device, Target: c.Target}, c.Device.Timeout)
+				out, err := b.probeOn(ctx, c.By, api.FenceProbeRequest{Device: device, Target: c.Target}, c.Device.Timeout)
+				c.Failure, c.Warning, c.NotAsked = out.Error, out.Warning, err
 			}
 			return nil
 		})
@@ -62,13 +64,18 @@ func (b *Checker) RunFenceChecks(ctx context.Context, checks []FenceCheck) {
 
 // ProbeOn runs a test on a node. It returns why the test failed, or an error if the node did not run it.
 func (b *Checker) ProbeOn(ctx context.Context, node string, r api.FenceProbeRequest, limit time.Duration) (string, error) {
+	out, err := b.probeOn(ctx, node, r, limit)
+	return out.Error, err
+}
+
+func (b *Checker) probeOn(ctx context.Context, node string, r api.FenceProbeRequest, limit time.Duration) (api.FenceProbe, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit+5*time.Second)
 	defer cancel()
 	probe := b.FenceProbe
 	if node != b.Self {
 		c, err := b.Peers.Peer(node)
 		if err != nil {
-			return "", err
+			return api.FenceProbe{}, err
 		}
 		defer c.Close()
 		probe = func(ctx context.Context, r api.FenceProbeRequest) (*api.FenceProbe, error) {
@@ -77,9 +84,9 @@ func (b *Checker) ProbeOn(ctx context.Context, node string, r api.FenceProbeRequ
 	}
 	out, err := probe(ctx, r)
 	if err != nil {
-		return "", err
+		return api.FenceProbe{}, err
 	}
-	return out.Error, nil
+	return *out, nil
 }
 
 // FenceProbe runs a test on this node.
@@ -88,6 +95,8 @@ func (b *Checker) FenceProbe(ctx context.Context, r api.FenceProbeRequest) (*api
 	var err error
 	if r.Watchdog != "" {
 		err = power.CheckWatchdog(r.Watchdog)
+	} else if r.Service != "" {
+		err = b.probeShared(ctx, r.Service)
 	} else if err = json.Unmarshal(r.Device, &d); err != nil {
 		return nil, api.Errorf(api.CodeUsage, "cannot read the fence device to test: %v", err)
 	} else {
@@ -95,6 +104,11 @@ func (b *Checker) FenceProbe(ctx context.Context, r api.FenceProbeRequest) (*api
 	}
 	if err != nil {
 		return &api.FenceProbe{Error: err.Error()}, ctx.Err()
+	}
+	if d.Action == "reboot" {
+		if err := (&power.Agents{Group: b.agentGroup()}).MaySwitchOn(ctx, d.Agent); err != nil {
+			return &api.FenceProbe{Warning: `action = "reboot" has no effect, because ` + err.Error()}, ctx.Err()
+		}
 	}
 	return &api.FenceProbe{}, nil
 }

@@ -31,6 +31,13 @@ func (b *Checker) Validate(ctx context.Context, r api.ValidateRequest) (*api.Val
 	env := b.environment()
 	agents := make(chan agentReport, 1) // agents and address probes both take time, and ValidateTime covers both
 	go func() { agents <- validateAgents(ctx, next, now, env.Name, b.whyUntracked, b.agentGroup()) }()
+	active := make(chan []api.Obstacle, 1)
+	go func() {
+		active <- b.probeNewAgents(ctx, next, now, func(service string) bool {
+			s := c.State().ServiceByName(service)
+			return s != nil && !s.Stopped && c.State().MemberName(s.Lock.Holder.Node) == b.Self
+		})
+	}()
 	out := &api.Validation{Node: env.Name}
 	found := append(spec.Validate(next, env), sharedUnits(all, now, env.Name, func(name string) string { return systemd.PrimaryName(ctx, name) })...)
 	unfenced, doubtful := thisMachine.unfenced(next.Services, now, Host{Node: env.Name, Services: all, Level: level, Untracked: b.whyUntracked})
@@ -45,7 +52,7 @@ func (b *Checker) Validate(ctx context.Context, r api.ValidateRequest) (*api.Val
 	out.Warnings = append(out.Warnings, disksOutsideRewind(next, now, env.Name)...)
 	out.Warnings = append(out.Warnings, undetectedHangs(next, now, env.Name)...)
 	report := <-agents
-	out.Problems, out.Warnings = append(out.Problems, report.problems...), append(out.Warnings, report.warnings...)
+	out.Problems, out.Warnings = slices.Concat(out.Problems, report.problems, <-active), append(out.Warnings, report.warnings...)
 	for _, p := range doubtful {
 		out.Warnings = append(out.Warnings, api.Obstacle{Service: p.Service, Where: p.Where, What: p.What, Remedy: p.Remedy})
 	}

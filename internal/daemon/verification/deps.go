@@ -5,6 +5,7 @@ import (
 	"log/slog"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/daemon/local"
 	"github.com/hanode/hanode/internal/daemon/membership"
 	"github.com/hanode/hanode/internal/daemon/site"
@@ -26,6 +27,8 @@ type Deps struct {
 	Reporter reporter
 	Member   localMember
 	Sites    otherSites
+
+	AgentGroup func() *cgroup.Group // for OCF probes
 }
 
 type peerDirectory interface {

@@ -4,12 +4,15 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
+	"github.com/hanode/hanode/failover/residue"
 	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/platform"
@@ -77,8 +80,32 @@ func (v *Verifier) collect(ctx context.Context, r api.VerifyFactsRequest) *verif
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	return v.machine.Collect(ctx, request)
+	var probes errgroup.Group
+	probes.SetLimit(probesAtOnce)
+	active := make([]error, len(request.Services))
+	collected := make(chan *verify.Node, 1)
+	go func() { collected <- v.machine.Collect(ctx, request) }()
+	for i, sv := range request.Services {
+		if agents := sv.Spec.ExclusiveAgents(); len(agents) > 0 && !sv.Active && !r.BeforeMove && sv.Unready.Value == "" {
+			probes.Go(func() error { // the readiness test knows only the last periodic probe
+				active[i] = residue.FindActive(ctx, sv.Spec, agents, v.AgentGroup)
+				return nil
+			})
+		}
+	}
+	_ = probes.Wait() // no function returns an error
+	node := <-collected
+	for i, err := range active {
+		if d := node.Services[request.Services[i].Spec.Name]; errors.Is(err, residue.ErrForeign) {
+			d.Unready = verify.Known(err.Error())
+		} else if err != nil {
+			d.Unready = verify.Fact[string]{Why: "the probes of its OCF resources did not finish: " + err.Error()}
+		}
+	}
+	return node
 }
+
+const probesAtOnce = 4
 
 // VerifyFacts answers another node of this site.
 func (v *Verifier) VerifyFacts(ctx context.Context, r api.VerifyFactsRequest) (json.RawMessage, error) {

@@ -1,6 +1,7 @@
 package bubble_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -66,12 +67,14 @@ const fenceDevice = `fence_device "pdu" {
 }`
 
 // powerSwitch is the fence agent for one machine.
-type powerSwitch struct{ broken, off, onAgain atomic.Bool }
+type powerSwitch struct{ broken, fabric, off, onAgain atomic.Bool }
 
 func newPowerSwitch(w *bubble.World, m *bubble.Machine) *powerSwitch {
 	p := new(powerSwitch)
 	w.OnProgram("/bin/true", func(c bubble.Call) (int, string) {
 		switch _, action, _ := strings.Cut(c.Input, "nodename="+m.Name+"\naction="); {
+		case c.Input == "action=metadata\n":
+			return 0, fmt.Sprintf(`<resource-agent><actions><action name="on" automatic="%v"/></actions></resource-agent>`, p.fabric.Load())
 		case action == "":
 		case p.broken.Load():
 			return 1, "login denied"
@@ -130,6 +133,26 @@ func TestAFailoverWaitsUntilTheFenceDeviceWorks(t *testing.T) {
 		awaitActive(w, "b")
 		w.Until("a is powered off and on", func() bool { return power.off.Load() && power.onAgain.Load() })
 		awaitCleared(w, b, alarm.FenceFailed, alarm.Down)
+	})
+}
+
+func TestADisabledPortIsNotEnabledAgain(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b, _ := startDB(w, `fence = "required"`, fenceDevice)
+		power := newPowerSwitch(w, a)
+		power.fabric.Store(true)
+		w.Isolate(a)
+		awaitActive(w, "b")
+		w.Until("an event says that a stays fenced", func() (found bool) {
+			w.Must(api.OpEvents.Call(t.Context(), b.ClientAs(0), api.EventQuery{}, func(e api.Event) error {
+				found = found || e.Kind == "fence-left-off"
+				return nil
+			}))
+			return found
+		})
+		if power.onAgain.Load() {
+			w.Fatal("the port was enabled")
+		}
 	})
 }
 
