@@ -61,12 +61,12 @@ type JobReport struct {
 	JobRun
 	Service  string            `json:"service"`
 	Kind     string            `json:"kind"`
-	Name     string            `json:"name"`               // of a backup
-	Position string            `json:"position"`           // of the restore point; "": no snapshot was used
-	From     map[string]string `json:"from,omitempty"`     // directories that replaced volumes
-	SetupMs  Millis            `json:"setup_ms,omitempty"` // how long a drill took to open its snapshots and start its sandbox
-	ReadyMs  Millis            `json:"ready_ms"`           // how long the service took to become healthy; -1: it did not, or this is a backup
-	Checks   List[Check]       `json:"checks,omitempty"`   // their last results
-	Output   List[string]      `json:"output,omitempty"`   // the last lines
-	Untested List[string]      `json:"untested,omitempty"` // what the drill could not show
+	Name     string            `json:"name"`                            // of a backup
+	Position string            `json:"position"`                        // of the restore point; "": no snapshot was used
+	From     map[string]string `json:"from,omitempty"`                  // directories that replaced volumes
+	SetupMs  Millis            `json:"setup_ms,omitempty"`              // how long a drill took to open its snapshots and start its sandbox
+	ReadyMs  Millis            `json:"ready_ms"`                        // how long the service took to become healthy; -1: it did not, or this is a backup
+	Checks   List[Check]       `json:"checks,omitempty"`                // their last results
+	Output   List[string]      `json:"output,omitempty" role:"operate"` // the last lines
+	Untested List[string]      `json:"untested,omitempty"`              // what the drill could not show
 }

@@ -61,7 +61,7 @@ type SpecText struct {
 	At      Time   `json:"at"`
 	By      string `json:"by"`
 	Reason  string `json:"reason"`
-	Text    string `json:"text"`
+	Text    string `json:"text" role:"read"`
 }
 
 // SpecChange is one line of the spec's history.
@@ -71,7 +71,7 @@ type SpecChange struct {
 	By       string `json:"by"`
 	Reason   string `json:"reason"`
 	Decision string `json:"decision"`
-	Summary  string `json:"summary"` // "db: check sql every 1s to 2s"
+	Summary  string `json:"summary" role:"read"` // "db: check sql every 1s to 2s"
 }
 
 // ApplyRequest replaces the spec.

@@ -79,7 +79,7 @@ func (o Op[R, A]) serveHTTP(s *Server, w http.ResponseWriter, r *http.Request) {
 			if err := s.strictly(peerOf(ctx), o.restricted(req)); err != nil {
 				return nil, err
 			}
-			return o.Call(ctx, s.cfg.Backend, req, st.step)
+			return o.Call(ctx, s.cfg.Backend, req, func(step Step) { st.step(ForCaller(ctx, step)) })
 		})
 		return
 	}
@@ -90,17 +90,17 @@ func (o Op[R, A]) serveHTTP(s *Server, w http.ResponseWriter, r *http.Request) {
 	}
 	switch a, err := o.Get(r.Context(), s.cfg.Backend, req); {
 	case err != nil:
-		refuse(w, AsError(err))
+		refuse(w, AsError(errorFor(r.Context(), err)))
 	case o.Response.Kind() == reflect.Slice && reflect.ValueOf(a).IsNil():
 		reply(w, http.StatusOK, []None{}) // a list is never null
 	default:
-		reply(w, http.StatusOK, a)
+		reply(w, http.StatusOK, ForCaller(r.Context(), a))
 	}
 }
 
 func (o EventFeed) serveHTTP(s *Server, w http.ResponseWriter, r *http.Request) {
 	post(w, r, func(ctx context.Context, q EventQuery, st *stream) (any, error) {
-		return None{}, o.Call(ctx, s.cfg.Backend, q, func(e Event) error { return st.line(frame{Event: &e}) })
+		return None{}, o.Call(ctx, s.cfg.Backend, q, func(e Event) error { return st.line(frame{Event: ForCaller(ctx, &e)}) })
 	})
 }
 
@@ -122,7 +122,8 @@ func post[R any](w http.ResponseWriter, r *http.Request, answer func(context.Con
 	}
 	st := &stream{w: w, rc: http.NewResponseController(w), cancel: cancel, parts: r.Header.Get(headerParts) != ""}
 	w.Header().Set("Content-Type", "application/x-ndjson")
-	st.end(answer(ctx, req, st))
+	result, err := answer(ctx, req, st)
+	st.end(ForCaller(ctx, result), errorFor(ctx, err))
 }
 
 // stamp records who ordered. On the Unix socket the kernel says it; a member is trusted to say it.
@@ -248,7 +249,7 @@ func (o Download) serveHTTP(s *Server, w http.ResponseWriter, r *http.Request) {
 	out := &begun{Writer: w}
 	if err := o.Call(r.Context(), s.cfg.Backend, out); err != nil {
 		if !out.any {
-			refuse(w, AsError(err))
+			refuse(w, AsError(errorFor(r.Context(), err)))
 			return
 		}
 		s.cfg.Log.Warn("download aborted", "operation", o.Name, "why", err)

@@ -307,7 +307,7 @@ type Process struct {
 type Check struct {
 	Name   string `json:"name"`
 	State  string `json:"state"` // ok, failing, unknown, paused
-	Output string `json:"output"`
+	Output string `json:"output" role:"operate"`
 	TookMs Millis `json:"took_ms"`
 	From   string `json:"from"` // the member that ran it
 }

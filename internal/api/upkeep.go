@@ -28,7 +28,7 @@ type CheckLine struct {
 	From        List[string] `json:"from"` // active, standby
 	Node        string       `json:"node"`
 	State       string       `json:"state"` // ok, failing, failed, unknown, paused
-	Output      string       `json:"output"`
+	Output      string       `json:"output" role:"operate"`
 	TookMs      Millis       `json:"took_ms"`
 	PausedUntil Time         `json:"paused_until"`
 	PausedBy    string       `json:"paused_by"`

@@ -67,7 +67,7 @@ type VerifyCounts struct {
 // VerifyCheck is the result of one check for all members and services that it applies to.
 type VerifyCheck struct {
 	ID            string              `json:"id"`
-	Summary       string              `json:"summary"`
+	Summary       string              `json:"summary" role:"read"`
 	State         string              `json:"state"`                    // the worst of its findings; ok only if there are none
 	Passed        int                 `json:"passed"`                   // number of members or services for which it is ok
 	NotApplicable string              `json:"not_applicable,omitempty"` // why there is nothing to check; the state is skipped

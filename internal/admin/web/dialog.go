@@ -376,6 +376,10 @@ func (s *Server) order(w http.ResponseWriter, r *http.Request) {
 		s.missing(w, r, "The console no longer has the details of this action. See the log.")
 		return
 	}
+	if !api.RoleOperate.Allows(v.role) { // results list files and quote output
+		s.show(w, http.StatusForbidden, v, "refused", api.Denied(api.RoleOperate.Missing(v.user(), v.role), ""))
+		return
+	}
 	v.Title = one.Title + " · " + v.Name
 	p := orderPage{running: one, For: ui.Span(time.Since(one.Began).Truncate(100 * time.Millisecond))}
 	if one.Parts > 0 {

@@ -34,8 +34,24 @@ const (
 	maxAsked  = 200                     // other answers that are kept
 )
 
-// feed has what a cluster has said last. All browsers share it.
+// feed has what a cluster has said last, as one role may see it.
 type feed struct {
+	*sharedFeed
+	redacts bool
+}
+
+// seenBy returns the feed for a user. The console asks with its own role, so the daemon cannot redact the answers.
+func (f *feed) seenBy(role string) *feed { return &feed{f.sharedFeed, !api.RoleOperate.Allows(role)} }
+
+func visible[T any](f *feed, v T) T {
+	if f.redacts {
+		return api.Redact(v)
+	}
+	return v
+}
+
+// sharedFeed is the part of a feed that all browsers share.
+type sharedFeed struct {
 	Cluster
 	orders  orders
 	history history
@@ -54,7 +70,7 @@ type feed struct {
 }
 
 func newFeed(c Cluster) *feed {
-	return &feed{Cluster: c, wake: make(chan struct{}, 1), news: make(chan struct{}), answers: map[string]*answer{}, unfollow: func() {}}
+	return &feed{sharedFeed: &sharedFeed{Cluster: c, wake: make(chan struct{}, 1), news: make(chan struct{}), answers: map[string]*answer{}, unfollow: func() {}}}
 }
 
 // run asks until ctx ends.
@@ -165,7 +181,7 @@ func (f *feed) look() sight {
 		f.rouse()
 	}
 	f.looked = time.Now()
-	return f.sightLocked()
+	return visible(f, f.sightLocked())
 }
 
 // lookAfresh is look for a page. A feed that nobody looked at asks seldom, so its status may be
@@ -206,7 +222,7 @@ func (f *feed) rouse() {
 func (f *feed) glance() sight {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.sightLocked()
+	return visible(f, f.sightLocked())
 }
 
 func (f *feed) sightLocked() sight {
@@ -232,13 +248,14 @@ func (f *feed) newest(n int, pass func(*api.Event) bool) (out []api.Event, more 
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i := len(f.events) - 1; i >= 0; i-- {
-		if !pass(&f.events[i]) {
+		e := visible(f, f.events[i]) // a search must not find hidden text either
+		if !pass(&e) {
 			continue
 		}
 		if len(out) == n {
 			return out, true
 		}
-		out = append(out, f.events[i])
+		out = append(out, e)
 	}
 	return out, false
 }
@@ -269,7 +286,7 @@ func ask[A any](ctx context.Context, f *feed, question string, fresh time.Durati
 	var none A
 	if f.sightLocked().Old {
 		if last, ok := a.value.(A); ok {
-			return last, nil
+			return visible(f, last), nil
 		}
 		return none, api.Errorf(api.CodeUnreachable, "%s is not responding", f.Name)
 	}
@@ -300,7 +317,7 @@ func ask[A any](ctx context.Context, f *feed, question string, fresh time.Durati
 	if err := cmp.Or(ctx.Err(), a.err); err != nil {
 		return none, err
 	}
-	return a.value.(A), nil
+	return visible(f, a.value.(A)), nil
 }
 
 // forget drops all answers: an order has changed what they say.

@@ -89,7 +89,7 @@ func (s *Server) clusters(w http.ResponseWriter, r *http.Request) {
 	v.Title = "Clusters"
 	var all []clusterLine
 	for _, f := range s.feeds {
-		all = append(all, f.line())
+		all = append(all, f.seenBy(s.roleOf(v.Visitor, f)).line())
 	}
 	slices.SortStableFunc(all, func(a, b clusterLine) int { return cmp.Compare(b.rank, a.rank) })
 	s.show(w, http.StatusOK, v, "clusters", all)

@@ -213,11 +213,12 @@ func (s *Server) view(w http.ResponseWriter, r *http.Request, here string) *view
 		return nil
 	}
 	v := s.frame(r, here)
-	v.feed, v.Key, v.NavKey, v.Name, v.Sight = f, f.Key, f.Key, f.Name, f.lookAfresh(r.Context())
 	v.role = s.roleOf(v.Visitor, f)
+	f = f.seenBy(v.role)
+	v.feed, v.Key, v.NavKey, v.Name, v.Sight = f, f.Key, f.Key, f.Name, f.lookAfresh(r.Context())
 	v.fresh = s.cfg.Now().Sub(v.Visitor.authenticated) < freshFor
 	v.Age = ui.Age(v.Sight.Age)
-	v.Orders = f.orders.recent()
+	v.Orders = visible(f, f.orders.recent())
 	if st := v.Sight.Status; st != nil {
 		v.Facts = st
 		v.Name, v.Head, v.opts.Now = st.Cluster.Name, ui.HeadOf(st), st.At.Time

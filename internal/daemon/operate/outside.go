@@ -69,7 +69,7 @@ func (b *Backend) outside(metrics http.Handler) http.Handler {
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(st) // the client is gone: nobody could be told
+		_ = json.NewEncoder(w).Encode(api.Redact(st)) // the client is gone: nobody could be told
 	})
 	mux.Handle("GET /metrics", metrics)
 	return mux

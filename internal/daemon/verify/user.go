@@ -40,7 +40,7 @@ func userCheck(name string, v cluster.VerifySpec, scope Scope, of func(*Subject)
 	}
 	c.run = func(s *Subject) Result {
 		exit := need(s, of(s))
-		text := cmp.Or(exit.Output, fmt.Sprintf("%s exited with status %d", v.Exec[0], exit.Code))
+		text := strings.TrimSuffix(fmt.Sprintf("%s exited with status %d: %s", v.Exec[0], exit.Code, exit.Output), ": ")
 		if exit.Code == exitSkipped {
 			return skip("%s", text)
 		}

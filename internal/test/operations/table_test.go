@@ -197,20 +197,23 @@ func (r rowRunner) build(e *env, request any, plan bool) any {
 }
 
 func (r rowRunner) call(e *env, what string, client *api.Client, request any, w want) {
+	var err error
+	e.answer, err = invoke(e, r.op, client, request)
+	e.check(what, e.answer, err, w)
+}
+
+func invoke(e *env, op *api.Operation, client *api.Client, request any) (any, error) {
 	ctx, cancel := context.WithTimeout(e.Context(), 40*time.Second)
 	defer cancel()
-	var err error
-	switch r.op {
+	switch op {
 	case api.OpEvents.Operation:
-		e.answer, err = events(ctx, client, request.(api.EventQuery))
+		return events(ctx, client, request.(api.EventQuery))
 	case api.OpBackup.Operation:
-		e.answer, err = download(ctx, client, api.OpBackup)
+		return download(ctx, client, api.OpBackup)
 	case api.OpDebugBundle.Operation:
-		e.answer, err = download(ctx, client, api.OpDebugBundle)
-	default:
-		e.answer, err = r.op.Invoke(ctx, client, request, nil)
+		return download(ctx, client, api.OpDebugBundle)
 	}
-	e.check(what, e.answer, err, w)
+	return op.Invoke(ctx, client, request, nil)
 }
 
 func (r rowRunner) callWithoutEffect(e *env, what string, client *api.Client, request any, w want) {

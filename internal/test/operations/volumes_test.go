@@ -37,7 +37,7 @@ func standbyOnA(e *env) {
 
 func disconnectA(e *env) {
 	bubble.Do(e.a, api.OpVolume, api.VolumeRequest{Service: "db", Action: api.VolumeDisconnect})
-	e.Must(e.b.WriteFile("$DIR/db/lost", "only on b"))
+	e.Must(e.b.WriteFile(path, "only on b"))
 	e.awaitStatus(e.a, "!services[db].in_sync=a")
 }
 
@@ -50,7 +50,9 @@ func repairedOnA(e *env) {
 }
 
 // lostWrites kills b when it has a file that a is missing.
-func lostWrites(e *env) {
+func lostWrites(e *env) { loseFile(e, "$DIR/db/lost") }
+
+func loseFile(e *env, path string) {
 	standbyOnA(e)
 	disconnectA(e)
 	killB(e)
@@ -67,6 +69,10 @@ func forceToA(e *env) api.ForceRequest {
 // diverged runs db on a, and leaves the file "lost" in a divergent set on b.
 func diverged(e *env) {
 	lostWrites(e)
+	rejoinWithSet(e)
+}
+
+func rejoinWithSet(e *env) {
 	bubble.Do(e.a, api.OpForce, forceToA(e))
 	e.awaitRunning("db", "a")
 	e.b.Start()

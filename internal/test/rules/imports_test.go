@@ -112,7 +112,7 @@ var mayImport = map[string][]string{
 	"internal/base/page":             {"cluster", "internal/base/boottime"},
 	"internal/base/rt":               {"cluster", "internal/base/boottime"},
 	"internal/daemon/guard":          {"cluster", "internal/base/cgroup", "internal/base/page", "internal/base/rt"},
-	"internal/api":                   {"internal/base/smallfile"},
+	"internal/api":                   {"internal/base/lazyregexp", "internal/base/smallfile"},
 	"internal/daemon/disks":          {"cluster", "internal/base/smallfile", "replication"},
 	"internal/api/incident":          {"failover/alarm", "internal/api"},
 	"internal/daemon/platform":       {"cluster", "failover/supervise/unit", "netid/gate", "replication/image", "replication/memory/region", "replication/volume", "internal/api", "internal/base/cgroup"},

@@ -16,10 +16,9 @@ const maxBundled = 50
 
 // DebugBundle writes what is needed to look into a problem elsewhere.
 func (b *Handlers) DebugBundle(ctx context.Context, w io.Writer) error {
-	decisions := b.Reporter.Newest(maxBundled)
+	decisions := api.ForCaller(ctx, b.Reporter.Newest(maxBundled))
 	c := b.Cluster.Snapshot()
-	events := c.State().Events
-	st := c.State().Redacted().Snapshot()
+	st := api.ForCaller(ctx, c.State().Redacted())
 	status, err := b.Reporter.Status(ctx, api.StatusQuery{})
 	if err != nil {
 		return err
@@ -27,7 +26,7 @@ func (b *Handlers) DebugBundle(ctx context.Context, w io.Writer) error {
 	bw := api.NewBundle(w, "hanode-"+b.Self, time.Now())
 	stacks := make([]byte, 1<<20)
 	stacks = stacks[:runtime.Stack(stacks, true)]
-	return errors.Join(bw.AddJSON("status.json", status), bw.AddJSON("decisions.json", decisions), bw.AddJSON("events.json", events), bw.AddJSON("health.json", b.Member.Health()), bw.Add("state.pb", st), bw.AddJSON("raft.json", b.Raft.Stats()), bw.Add("stacks.txt", stacks), bw.Close())
+	return errors.Join(bw.AddJSON("status.json", api.ForCaller(ctx, status)), bw.AddJSON("decisions.json", decisions), bw.AddJSON("events.json", st.Events), bw.AddJSON("health.json", b.Member.Health()), bw.Add("state.pb", st.Snapshot()), bw.AddJSON("raft.json", b.Raft.Stats()), bw.Add("stacks.txt", stacks), bw.Close())
 }
 
 // The format of a backup, as backup.json in it says, and the file with the agreed state.
