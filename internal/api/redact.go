@@ -25,7 +25,7 @@ var (
 		`\bcheck \S+ on \S+ (reports a warning|was not run): `,
 		`\S:\S+ (start|stop|monitor|validate-all|meta-data) (returned|timed out|was|could not)[^:]*: `,
 		`\be2fsck [^:]*: `,
-		`\b(mke2fs failed|list failed|sandbox exited|rejects its configuration): `,
+		`\b(mke2fs failed|list failed|the operation failed|sandbox exited|rejects its configuration): `,
 		` returned [1-5]\d\d `, // the response to a webhook
 		`/tree/`,               // in a backing directory
 		`\. The first is `,
