@@ -16,22 +16,22 @@ import (
 const Hidden = "(hidden from the role read)"
 
 var (
-	// outputRE matches the words before output or an unquoted file name. Its end cannot be recognized, so the rest of the message is hidden.
-	outputRE = lazyregexp.New(strings.Join([]string{
-		`last output: `,
-		`(exit|exited with) status -?\d+: `,
-		`(failed with a signal|ended with signal: [^:]+): `,
-		`\bcheck [^ "]+( is \w+( on \S+)?)?: `,
-		`\bcheck \S+ on \S+ (reports a warning|was not run): `,
-		`\S:\S+ (start|stop|monitor|validate-all|meta-data) (returned|timed out|was|could not)[^:]*: `,
-		`\be2fsck [^:]*: `,
-		`\b(mke2fs failed|list failed|the operation failed|sandbox exited|rejects its configuration): `,
-		` returned [1-5]\d\d `, // the response to a webhook
-		`/tree/`,               // in a backing directory
-		`\. The first is `,
-		` is not empty \(`,
-		`running old code on \S+ because `,
-	}, "|"))
+	// outputREs match the words before output or an unquoted file name. Its end cannot be recognized, so the rest of the message is hidden.
+	outputREs = []lazyregexp.Regexp{
+		lazyregexp.New(`last output: `),
+		lazyregexp.New(`(exit|exited with) status -?\d+: `),
+		lazyregexp.New(`(failed with a signal|ended with signal: [^:]+): `),
+		lazyregexp.New(`\bcheck [^ "]+( is \w+( on \S+)?)?: `),
+		lazyregexp.New(`\bcheck \S+ on \S+ (reports a warning|was not run): `),
+		lazyregexp.New(`\S:\S+ (start|stop|monitor|validate-all|meta-data) (returned|timed out|was|could not)[^:]*: `),
+		lazyregexp.New(`\be2fsck [^:]*: `),
+		lazyregexp.New(`\b(mke2fs failed|list failed|the operation failed|sandbox exited|rejects its configuration): `),
+		lazyregexp.New(` returned [1-5]\d\d `), // the response to a webhook
+		lazyregexp.New(`/tree/`),               // in a backing directory
+		lazyregexp.New(`\. The first is `),
+		lazyregexp.New(` is not empty \(`),
+		lazyregexp.New(`running old code on \S+ because `),
+	}
 	// quotedRE matches a quoted string. If it is a label or a value of the spec, the first group has what precedes it.
 	quotedRE = lazyregexp.New(`(= (?:\[(?:"[^"]*", )*)?|\b(?:service|process|check|hook|volume|memory|disk|vip|route|node|remote|alert|backup|verify|fence_device) )?"(?:[^"\\]|\\.)*"?`)
 	// restoredRE matches the record of a file that was restored from a divergent set.
@@ -42,11 +42,11 @@ func redactText(s string) string {
 	if !strings.Contains(s, " ") {
 		return s // a name or a code
 	}
-	if strings.Contains(s, " is restored to ") {
-		s = restoredRE.ReplaceAllString(s, "a file from a divergent set is restored to "+Hidden)
-	}
-	if at := outputRE.FindStringIndex(s); at != nil {
-		s = s[:at[1]] + Hidden
+	s = restoredRE.ReplaceAllString(s, "a file from a divergent set is restored to "+Hidden)
+	for _, re := range outputREs {
+		if at := re.FindStringIndex(s); at != nil {
+			s = s[:at[1]] + Hidden
+		}
 	}
 	if !strings.Contains(s, `"`) {
 		return s

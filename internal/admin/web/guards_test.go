@@ -83,7 +83,7 @@ func TestADecisionIsSavedAsJSONAndAsAPicture(t *testing.T) {
 	r := readReplay(t, "node-dead")
 	want := r.explain.Decision
 	want.TimeLine[0].What, want.TimeLine[0].Note, want.TimeLine[0].Who[0] = markup, markup, markup // as a hook may print
-	c := run(t, Config{Clusters: oneCluster(r)}, "read")
+	c := run(t, Config{Clusters: oneCluster(r)}, "operate")
 	path := "/c/lab/decision/" + want.ID
 	var d api.Decision
 	if _, body := c.get(t, path+"?format=json"); json.Unmarshal([]byte(body), &d) != nil || d.Sentence != want.Sentence {

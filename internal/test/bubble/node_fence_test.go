@@ -144,7 +144,7 @@ func TestADisabledPortIsNotEnabledAgain(t *testing.T) {
 		w.Isolate(a)
 		awaitActive(w, "b")
 		w.Until("an event says that a stays fenced", func() (found bool) {
-			w.Must(api.OpEvents.Call(t.Context(), b.ClientAs(0), api.EventQuery{}, func(e api.Event) error {
+			w.Must(api.OpEvents.Call(w.Context(), b.ClientAs(0), api.EventQuery{}, func(e api.Event) error {
 				found = found || e.Kind == "fence-left-off"
 				return nil
 			}))

@@ -50,9 +50,8 @@ func TestTheRoleReadSeesNoOutputAndNoFileNames(t *testing.T) {
 		"replicas differ": {standbyOnA, func(e *env) {
 			e.Must(e.b.WriteFile(file, "good"))
 			time.Sleep(2 * time.Second)
-			backing := e.a.State().Compiled().Service("db").Volumes[0].Backing
-			e.Must(os.WriteFile(e.a.Path(backing)+"/tree/"+secret, []byte("evil"), 0o644))
-		}, try(api.OpVolume, api.VolumeRequest{Action: api.VolumeVerify, Service: "db"})},
+			e.Must(os.WriteFile(e.a.Path("$DIR/.hanode-db/tree/"+secret), []byte("rotten"), 0))
+		}, try(api.OpVolume, api.VolumeRequest{Action: api.VolumeVerify, Service: "db", Volume: "data"})},
 	} {
 		t.Run(name, func(t *testing.T) {
 			scenario(t, given, func(e *env) {

@@ -35,7 +35,9 @@ func standbyOnA(e *env) {
 	e.awaitFile(e.a, "shared")
 }
 
-func disconnectA(e *env) {
+func disconnectA(e *env) { writeWithoutA(e, "$DIR/db/lost") }
+
+func writeWithoutA(e *env, path string) {
 	bubble.Do(e.a, api.OpVolume, api.VolumeRequest{Service: "db", Action: api.VolumeDisconnect})
 	e.Must(e.b.WriteFile(path, "only on b"))
 	e.awaitStatus(e.a, "!services[db].in_sync=a")
@@ -54,7 +56,7 @@ func lostWrites(e *env) { loseFile(e, "$DIR/db/lost") }
 
 func loseFile(e *env, path string) {
 	standbyOnA(e)
-	disconnectA(e)
+	writeWithoutA(e, path)
 	killB(e)
 	connectA(e)
 }

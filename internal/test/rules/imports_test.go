@@ -112,7 +112,7 @@ var mayImport = map[string][]string{
 	"internal/base/page":             {"cluster", "internal/base/boottime"},
 	"internal/base/rt":               {"cluster", "internal/base/boottime"},
 	"internal/daemon/guard":          {"cluster", "internal/base/cgroup", "internal/base/page", "internal/base/rt"},
-	"internal/api":                   {"internal/base/lazyregexp", "internal/base/smallfile"},
+	"internal/api":                   {"internal/base/smallfile"},
 	"internal/daemon/disks":          {"cluster", "internal/base/smallfile", "replication"},
 	"internal/api/incident":          {"failover/alarm", "internal/api"},
 	"internal/daemon/platform":       {"cluster", "failover/supervise/unit", "netid/gate", "replication/image", "replication/memory/region", "replication/volume", "internal/api", "internal/base/cgroup"},
@@ -231,7 +231,7 @@ var mayImport = map[string][]string{
 	"internal/test/operator":   {"internal/sandbox/lab/world"}, // its judge shares no code with the product
 	"internal/test/volbench":   {"cluster", "internal/base/boottime", "replication"},
 
-	"cmd/hanode": {"cluster", "replication/recorder", "failover/supervise", "replication/server", "internal/api", "internal/admin/cli",
+	"cmd/hanode": {"cluster", "replication/recorder", "failover/power", "failover/supervise", "replication/server", "internal/api", "internal/admin/cli",
 		"internal/admin/examples", "internal/daemon/guard", "internal/admin/import", "internal/daemon/member", "internal/daemon/node",
 		"internal/daemon/operate/specs", "internal/base/pki", "internal/base/smallfile", "internal/daemon/platform", "internal/admin/action",
 		"internal/admin/ssh", "internal/admin/terminal", "internal/admin/ui", "internal/admin/web", "internal/daemon/witness", "internal/sandbox/sim",

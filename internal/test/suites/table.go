@@ -36,7 +36,7 @@ const (
 // table lists every long suite and benchmark: kind, name, duration, purpose, needs and steps.
 var table = []entry{
 	{suite, "timing", "20 min", "Every time bound of make test and make test-cluster",
-		"the packages in .ci/run, postgresql, rsync, resource-agents, monitoring-plugins-basic",
+		"the packages in .ci/run, postgresql, rsync, resource-agents, fence-agents, monitoring-plugins-basic",
 		[]step{{expand: timingSteps}}},
 	{suite, "long", "7 min", "The slowest tests of real daemons", "nginx, nftables", []step{
 		{env: "HANODE_LONG=1", packages: lab, timeout: "45m", run: "CopiesAreVerified|TenThousandCalls|AForecastComes|" +
