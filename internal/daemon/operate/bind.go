@@ -45,7 +45,7 @@ func (b *Backend) bind() api.Handlers {
 	api.OpSpec.BindQuiet(h, b.Specs.Spec)
 	api.OpSpecLog.BindQuiet(h, api.NoRequest(b.Specs.SpecLog))
 	api.OpApply.Bind(h, b.Specs.Apply)
-	api.OpSimulationInput.BindQuiet(h, b.Specs.SimulationInput)
+	api.OpSimulationInput.BindQuiet(h, b.simulationInput)
 
 	api.OpValidate.BindQuiet(h, b.Preflight.Validate)
 	api.OpFenceProbe.BindQuiet(h, b.Preflight.FenceProbe)

@@ -37,21 +37,21 @@ func TestTheRoleReadSeesNoOutputAndNoFileNames(t *testing.T) {
 	}
 	for name, given := range map[string]steps{
 		"passing check": {printsSecret(0, "ping"), db(withCheck)},
-		"failing check": {db(withCheck), printsSecret(1, "ping"), pause(40 * time.Second), verify},
+		"failing check": {db(withCheck), printsSecret(1, "ping"), pause(20 * time.Second), verify},
 		"warning":       {db(`check "p" { plugin = ["/bin/true", "ping"] }`), printsSecret(1, "ping"), pause(15 * time.Second), verify},
 		"hook":          {db(hook), printsSecret(1, "hook"), try(api.OpSwitchover, api.MoveRequest{Service: "db"}), verify},
-		"alert":         {running(block("db", "a b"), withAlert), printsSecret(1, "pager"), killB, pause(2 * time.Minute)},
+		"alert":         {running(block("db", "a b"), withAlert), printsSecret(1, "pager"), killB, until("alarms.text~cannot send")},
 		"fence agent":   {running(block("db", "b a", `fence = "required"`), device), printsSecret(1, "/bin/true"), killB, pause(10 * time.Second)},
 		"verify block":  {db(`verify "v" { exec = ["/bin/true", "v"] }`), printsSecret(1, "v"), verify},
 		"drill":         {db(withDrill, withCheck), printsSecret(1, "drill"), try(api.OpDrillRun, drillOnA)},
 		"backup": {recorded, printsSecret(1, "backup"), try(api.OpVolumeBackup, api.VolumeBackupRequest{JobRequest: api.JobRequest{Service: "db"}, Name: "tape"}),
 			pause(5 * time.Second), verify},
 		"divergent file": {func(e *env) { loseFile(e, file) }, rejoinWithSet, restore, restore},
-		"replicas differ": {standbyOnA, func(e *env) {
+		"replicas differ": {running(block("db", "b a", "volume \"data\" {\npath = \"$DIR/db\"\nscrub = \"5s\"\n}")), func(e *env) {
 			e.Must(e.b.WriteFile(file, "good"))
 			time.Sleep(2 * time.Second)
 			e.Must(os.WriteFile(e.a.Path("$DIR/.hanode-db/tree/"+secret), []byte("rotten"), 0))
-		}, try(api.OpVolume, api.VolumeRequest{Action: api.VolumeVerify, Service: "db", Volume: "data"})},
+		}, until("alarms.code=copies-differ")},
 	} {
 		t.Run(name, func(t *testing.T) {
 			scenario(t, given, func(e *env) {
@@ -91,7 +91,7 @@ func readEverything(e *env, role api.Role) map[string]string {
 		}
 		add(op, op.NewRequest(api.Order{}, func(key string) string { return map[string]string{"service": "db", "for": "protected"}[key] }))
 		for _, request := range requests[op] {
-			answer, err := invoke(e, op, e.a.Client.As("eve", string(role)), request)
+			answer, err := invoke(e, 5*time.Second, op, e.a.Client.As("eve", string(role)), request)
 			answers[op.Name] += encode(answer) + encode(err)
 			if in, ok := answer.(*api.SimulationInput); ok && in != nil {
 				answers[op.Name] += string(in.State)

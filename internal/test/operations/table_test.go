@@ -198,12 +198,12 @@ func (r rowRunner) build(e *env, request any, plan bool) any {
 
 func (r rowRunner) call(e *env, what string, client *api.Client, request any, w want) {
 	var err error
-	e.answer, err = invoke(e, r.op, client, request)
+	e.answer, err = invoke(e, 40*time.Second, r.op, client, request)
 	e.check(what, e.answer, err, w)
 }
 
-func invoke(e *env, op *api.Operation, client *api.Client, request any) (any, error) {
-	ctx, cancel := context.WithTimeout(e.Context(), 40*time.Second)
+func invoke(e *env, limit time.Duration, op *api.Operation, client *api.Client, request any) (any, error) {
+	ctx, cancel := context.WithTimeout(e.Context(), limit)
 	defer cancel()
 	switch op {
 	case api.OpEvents.Operation:
