@@ -26,6 +26,7 @@ cd "$(dirname "$0")"
 while IFS== read -r key value; do
   case $key in action) action=$value ;; plug) plug=$value ;; password) password=$value ;; esac
 done
+[ "$action" != metadata ] || exec echo '<resource-agent><actions><action name="on"/></actions></resource-agent>'
 case $(cat mode):$action in
   fails:*) echo "login with $password was refused" >&2; exit 1 ;;
   hangs:off) exec sleep 1000 ;;
