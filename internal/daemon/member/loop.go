@@ -130,12 +130,18 @@ func (l *loop) turn() {
 	if l.over {
 		return
 	}
-	if now := l.m.now(); now >= l.due {
+	now := l.m.now()
+	ticks := now >= l.due
+	if ticks {
 		l.late(now, now.Sub(l.due))
 		l.step(decide.Tick{})
 		l.finish()
 	}
-	l.due = l.m.core.Next(l.m.now())
+	// Next is at least a millisecond away. Events that follow each other faster than that must not postpone the Tick.
+	now = l.m.now()
+	if next := l.m.core.Next(now); ticks || next < l.due || next > now.Add(time.Millisecond) {
+		l.due = next
+	}
 	if l.due != l.armed {
 		l.armed = l.due
 		l.clock.Set(l.due)

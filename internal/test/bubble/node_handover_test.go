@@ -106,3 +106,17 @@ func TestADaemonWithTheLastReplicaWaitsForAResync(t *testing.T) {
 		awaitActive(w, "b")
 	})
 }
+
+func TestAFloodOfEventsDoesNotDelayTheRenewalOfALease(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, _, _ := startDB(w, "", "")
+		epoch := a.Service("db").Epoch
+		for range 3000 {
+			a.Samples()
+			time.Sleep(900 * time.Microsecond)
+		}
+		if time.Sleep(time.Second); a.Service("db").Epoch != epoch {
+			w.Error("the lease has expired")
+		}
+	})
+}
