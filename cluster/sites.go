@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -51,4 +52,27 @@ func AddressesOf(vips []VIPSpec) (out []netip.Addr) {
 		out = append(out, v.Prefix.Addr())
 	}
 	return out
+}
+
+// ImageCache estimates how long a write without fsync stays in the cache of an image before it is replicated. It is 0
+// for a service without images. By default, Linux writes a page back after 30 s (vm.dirty_expire_centisecs), checks
+// every 5 s (vm.dirty_writeback_centisecs), and ext4 commits the new size of the file up to 5 s later.
+func (s *ServiceSpec) ImageCache() time.Duration {
+	for i := range s.Volumes {
+		if s.Volumes[i].Image() {
+			return 40 * time.Second
+		}
+	}
+	return 0
+}
+
+// LagWithinMaxLoss is the part of max_loss that is left for the replication lag. It can be negative.
+func (s *ServiceSpec) LagWithinMaxLoss() time.Duration { return s.MaxLoss - s.ImageCache() }
+
+// WhyMaxLossTooShort explains a max_loss that rules out an automatic site failover at any lag, or returns "".
+func (s *ServiceSpec) WhyMaxLossTooShort() string {
+	if s.SiteFailover != "automatic" || s.ImageCache() == 0 || s.LagWithinMaxLoss() >= MinMaxLoss {
+		return ""
+	}
+	return fmt.Sprintf("an image caches unsynced writes for about %v, so an automatic site failover needs max_loss = %q or more", s.ImageCache(), s.ImageCache()+MinMaxLoss)
 }

@@ -217,6 +217,7 @@ func (s *Service) Force(g *Group, c ForceGrant) Result {
 		return r
 	}
 	s.setBoot(c.To.Node, g.Admission(c.To.Node).Boot)
+	s.Heir = 0
 	s.grant(g, c.Grant)
 	s.Forced = s.Epoch
 	return Accepted
@@ -225,7 +226,7 @@ func (s *Service) Force(g *Group, c ForceGrant) Result {
 func (s *Service) grant(g *Group, c Grant) {
 	s.Epoch = ticket.InTerm(s.Epoch, s.Ticket.Term) + 1
 	s.Holder = c.To
-	s.InSync = cluster.SetOf(c.To.Node)
+	s.InSync, s.Heir = s.keptInSync(c).With(c.To.Node), 0
 	s.keepBoots()
 	s.Gen = ticket.InTerm(s.Gen, s.Ticket.Term) + 1
 	s.Sticky = false

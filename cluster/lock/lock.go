@@ -131,6 +131,8 @@ type Service struct {
 	// cleaned up or is confirmed to be off.
 	Required bool   `pb:"15" json:",omitempty"`
 	Unclean  Holder `pb:"16" json:",omitzero"`
+	// Heir is the target of a site move that has brought a second replica in sync with it. The first Grant clears it.
+	Heir cluster.MemberNo `pb:"20" json:",omitempty"`
 }
 
 // Clone returns a copy that shares nothing with s.

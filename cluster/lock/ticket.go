@@ -62,15 +62,29 @@ func (s *Service) ChangeTicket(g *Group, c ticket.Command) Result {
 		s.Epoch, s.Gen = ticket.InTerm(s.Epoch, next.Term)+1, ticket.InTerm(s.Gen, next.Term)+1
 		s.InSync = cluster.SetOf(c.Node.Node)
 		s.Boots = []MemberBoot{{c.Node.Node, g.Admission(c.Node.Node).Boot}}
+		s.Heir = 0
+		if n := c.Standby.Node; c.Op == ticket.Inherit && s.Eligible.Has(n) && g.Admission(n).Inc == c.Standby.Inc { // T17
+			s.Heir, s.InSync = c.Node.Node, s.InSync.With(n)
+			s.setBoot(n, g.Admission(n).Boot)
+		}
 	}
 	s.Ticket = next
 	s.dropCopies()
 	return Accepted
 }
 
+// keptInSync returns the members that stay in sync at a Grant. Only the first Grant of a term keeps any, because no
+// tenure has written to one of the identical replicas yet (T17).
+func (s *Service) keptInSync(c Grant) cluster.MemberSet {
+	if c.To.Node != s.Heir || len(c.Reports) > 0 {
+		return 0
+	}
+	return s.InSync
+}
+
 // dropCopies empties the in-sync set of a service that has left this site.
 func (s *Service) dropCopies() {
 	if s.Ticket.Elsewhere() && s.Holder.Node == 0 {
-		s.InSync, s.Boots = 0, nil
+		s.InSync, s.Boots, s.Heir = 0, nil, 0
 	}
 }

@@ -28,6 +28,12 @@ func (d *Decision) NoteRelease(term uint64, last cluster.Position) {
 	d.note(valueRelease, fmt.Sprintf(releaseFormat, term, last.Epoch, last.Gen, last.Seq))
 }
 
+// Release returns what NoteRelease has recorded.
+func (d *Decision) Release() (term uint64, last cluster.Position, ok bool) {
+	_, err := fmt.Sscanf(d.Values[valueRelease], releaseFormat, &term, &last.Epoch, &last.Gen, &last.Seq)
+	return term, last, err == nil
+}
+
 // NoteFirstEpoch records the epoch that the lock has when a term begins at this site.
 func (d *Decision) NoteFirstEpoch(e cluster.Epoch) { d.note(valueFirstEpoch, fmt.Sprint(uint64(e))) }
 
@@ -35,8 +41,7 @@ func (d *Decision) NoteFirstEpoch(e cluster.Epoch) { d.note(valueFirstEpoch, fmt
 func (s *State) LastRelease(v *Service) (term uint64, last cluster.Position, ok bool) {
 	for i := len(s.Decisions) - 1; i >= 0; i-- {
 		if d := &s.Decisions[i]; d.Service == v.Name && d.Values[valueRelease] != "" {
-			_, err := fmt.Sscanf(d.Values[valueRelease], releaseFormat, &term, &last.Epoch, &last.Gen, &last.Seq)
-			return term, last, err == nil
+			return d.Release()
 		}
 	}
 	return 0, last, false

@@ -81,8 +81,12 @@ func (s *State) changeTicket(index uint64, c *Command) Outcome {
 }
 
 func (s *State) changeOneTicket(index uint64, c *Command, v *Service) Outcome {
-	before := v.Lock.Ticket
-	if result := v.Lock.ChangeTicket(&s.Group, c.Ticket.Command); result != lock.Accepted {
+	before, change := v.Lock.Ticket, c.Ticket.Command
+	waitsForStandby := func(v cluster.VolumeSpec) bool { return v.Mode != "async" }
+	if s.FeatureLevel < cluster.LevelEvidence || !slices.ContainsFunc(s.compiled.Service(v.Name).Volumes, waitsForStandby) {
+		change.Standby = ticket.Run{}
+	}
+	if result := v.Lock.ChangeTicket(&s.Group, change); result != lock.Accepted {
 		return Outcome{Result: result, Service: v.No, TicketRev: before.Rev}
 	}
 	switch c.Ticket.Op {

@@ -47,6 +47,8 @@ type Command struct {
 	By    Run    `pb:"4"` // the run that proposes it
 	Node  Run    `pb:"5"` // the run that is vouched for, or whose copy a new term begins with
 	Nonce uint64 `pb:"6"`
+	// Standby is for an Inherit. Its replica is identical to that of Node (T17).
+	Standby Run `pb:"7" json:",omitzero"`
 }
 
 // Apply applies c and says whether it was accepted. A refused command changes nothing. The caller

@@ -1,8 +1,10 @@
 package ticket
 
+// The model knows only whether a code is for the present run or for an earlier one.
+const presentRun, earlierRun RunID = 1, 2
+
 // concession is a person who carries a conceded term across a broken link, and uses it at any later time
-// while the site keeps running (T16). Once the site has served on it, the person may also repeat the
-// command after an outage.
+// and any number of times, also after outages and failovers (T16).
 func (m *model) concession(w world, side uint8) {
 	s, other := &w.sites[side], &w.sites[1-side]
 	var active Run
@@ -15,11 +17,14 @@ func (m *model) concession(w world, side uint8) {
 	}
 	m.try(&w, step{side, "is told the term that the other site concedes", ""}, w.left.carried > 0 && !other.off && shown.Term != 0, func(w *world) {
 		w.left.carried--
-		w.sites[side].conceded = shown
+		w.sites[side].conceded = Concession{shown.Term, shown.Released, presentRun}
 	})
 	r := s.view
-	usable := r.MayUse(s.conceded, !s.served) || m.plant == "any-term-is-conceded" ||
-		m.plant == "release-used-twice" && r.MayUse(Concession{Term: s.conceded.Term}, false)
+	by := Claimant{Run: presentRun, NeverServed: !s.served}
+	if m.plant == "code-outlives-its-run" {
+		by.Run = s.conceded.For
+	}
+	usable := r.MayUse(s.conceded, by) || m.plant == "any-term-is-conceded"
 	if s.conceded.Term == 0 || !usable || r.NextTerm() > m.terms {
 		return
 	}
@@ -31,10 +36,10 @@ func (m *model) concession(w world, side uint8) {
 	m.play(w, exchange{stage: asked, side: side, toArbiter: true, conceded: true, sent: present, question: r.Question(DeclaredVote)}, what)
 }
 
-// usedConcession is the concession that a person may still repeat after an outage of the site.
-func (s *modelSite) usedConcession() Concession {
-	if c := s.conceded; s.served && (s.log.Term > c.Term || s.log.Term == c.Term && c.Released) {
-		return c
+// afterOutage is the code that a person still has after an outage of the site.
+func (c Concession) afterOutage() Concession {
+	if c.Term != 0 {
+		c.For = earlierRun
 	}
-	return Concession{}
+	return c
 }

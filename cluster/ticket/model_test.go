@@ -67,7 +67,8 @@ var plants = map[string]string{
 	"deletion-ends-ticket":      "a deletion",
 	"conceded-before-release":   "a broken link",
 	"any-term-is-conceded":      "a broken link",
-	"release-used-twice":        "a broken link",
+	"return-needs-no-ack":       "by order",
+	"code-outlives-its-run":     "a broken link",
 	"conceded-before-shut":      "two concessions",
 	"restore-trusts-backup":     "a restore",
 }

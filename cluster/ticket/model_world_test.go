@@ -160,13 +160,14 @@ func (m *model) commit(w *world, side uint8, c Command) bool {
 	if m.plant == "seize-although-manual" && c.Op == Seize {
 		s.log.Mode, c.Rev = Automatic, s.log.Rev
 	}
+	returns := c.Op == Inherit && s.log.Phase == Released // T18
 	if !s.log.Apply(c, active) {
 		return false
 	}
 	switch {
 	case c.Op == Retire && !s.alone: // the remote block is back
 		s.log.Begin("other", cluster.SetOf(theRun.Node))
-	case m.plant == "heir-needs-no-ack" && c.Op == Inherit:
+	case m.plant == "heir-needs-no-ack" && c.Op == Inherit, m.plant == "return-needs-no-ack" && returns:
 		s.log.Sure = cluster.SetOf(theRun.Node)
 	case m.plant == "manual-without-ack" && c.Op == Disarm:
 		s.log.Mode = Manual
@@ -308,7 +309,7 @@ func (m *model) faults(w world, side uint8) {
 	}
 	may("goes off", !s.off && w.left.outages > 0, func(w *world, s *modelSite) {
 		w.left.outages--
-		*s = modelSite{log: s.log, kept: s.kept, off: true, conceded: s.usedConcession()}
+		*s = modelSite{log: s.log, kept: s.kept, off: true, conceded: s.conceded.afterOutage()}
 		if w.held.side == side && w.held.stage == asked {
 			w.held.orphan = true
 		} else if w.held.side == side && w.held.stage == answered {

@@ -41,6 +41,8 @@ type Answer struct {
 	Unable string `json:"unable,omitempty"`
 	// Members identifies the service's group, as the answering node's log has it.
 	Members Membership `json:"members,omitempty"`
+	// Run is the answering run. Only the first answer of a message has it.
+	Run RunID `json:"run,omitempty"`
 
 	// From the arbiter.
 	Nonce  uint64        `json:"nonce,omitempty"`

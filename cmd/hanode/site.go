@@ -24,12 +24,13 @@ func siteCmd(e *env) *cobra.Command {
 }
 
 func siteStatusCmd(e *env) *cobra.Command {
-	return &cobra.Command{
+	var q api.SiteQuery
+	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show which site owns each service, and the replication lag",
 		Long: `Shows which site owns each service, what happens if that site is lost, and the replication lag of
-each remote replica. A replica has every acknowledged write that is older than its lag. The command
-works at either site, even if the other is unreachable.`,
+each remote replica. A replica has every acknowledged write that is older than its lag, except for
+unsynced writes to an image. The command works at either site, even if the other is unreachable.`,
 		Example: "  hanode site status",
 		Args:    cli.Args(),
 		RunE: cli.Run(func(ctx context.Context, _ []string) error {
@@ -37,7 +38,7 @@ works at either site, even if the other is unreachable.`,
 			defer hangUp()
 			ctx, cancel := context.WithTimeout(ctx, readTimeout)
 			defer cancel()
-			st, err := api.OpSiteStatus.Get(ctx, b, api.SiteQuery{})
+			st, err := api.OpSiteStatus.Get(ctx, b, q)
 			if err != nil {
 				return err
 			}
@@ -47,6 +48,8 @@ works at either site, even if the other is unreachable.`,
 			})
 		}),
 	}
+	cmd.Flags().StringVar(&q.Claimant, "claimant", "", "show the --conceded-term codes for the `ID` that hanode site claim reports at the other site")
+	return cmd
 }
 
 func siteInviteCmd(e *env) *cobra.Command {

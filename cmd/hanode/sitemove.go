@@ -64,7 +64,8 @@ it waits for confirmation. This command overrides the wait. You must verify that
 powered off and has not taken over the service.
 
 If the other site is running and only the WAN link is down, "hanode site status" at that site may
-show a value for --conceded-term. With that flag, the other site does not need to be powered off.`,
+show a value for --conceded-term. With that flag, the other site does not need to be powered off.
+A code expires when the daemon on this node restarts.`,
 	example: "  hanode site claim db --plan\n  hanode site claim --all --i-have-verified-off=lyon",
 }}
 

@@ -206,7 +206,7 @@ func (c *Core) pushed(v *service, g *Granted) {
 	}
 	f := v.data.told
 	f.Service, f.Self, f.HasData, f.Files = v.no, c.me().Run(), true, s.Files
-	f.Epoch, f.Gen, f.Holder, f.InSync = g.Epoch, g.Gen, g.To.Run(), cluster.SetOf(g.To.Node)
+	f.Epoch, f.Gen, f.Holder, f.InSync = g.Epoch, g.Gen, g.To.Run(), g.Standbys.With(g.To.Node)
 	f.Sticky, f.Alone, f.Rebooted = false, 0, false
 	f.Grant, f.Closed, f.HoldFrom = g.Epoch, 0, v.sites.HoldFrom(&s.Lock.Ticket)
 	f.Peers = c.copies(v, s.Lock.Eligible)

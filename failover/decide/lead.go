@@ -331,7 +331,7 @@ func (c *Core) tellGranted(v *service, m *move, g lock.Grant, o state.Outcome) {
 	f := &Granted{Service: v.no, Epoch: o.Epoch, To: g.To, TTL: g.TTL, Index: o.Index, Since: c.now.Sub(m.zero), VoterSets: c.st.Group.C()}
 	f.TicketRev = o.TicketRev
 	if s := c.rec(v); s != nil && s.Lock.Epoch == o.Epoch && s.Lock.Data {
-		f.Gen = s.Lock.Gen
+		f.Gen, f.Standbys = s.Lock.Gen, s.Lock.InSync.Without(g.To.Node)
 	}
 	if !o.Rewinding { // a node must not be promoted before its own log has the rewind (R2)
 		c.sendAll(f)

@@ -141,7 +141,8 @@ type Granted struct {
 	VoterSets uint64             `pb:"7"`
 	Gen       cluster.Generation `pb:"8"` // of the service's data, from this Grant on
 	// TicketRev is the revision of the ticket at the Grant. A node whose log is behind it waits (T10).
-	TicketRev uint64 `pb:"9"`
+	TicketRev uint64            `pb:"9"`
+	Standbys  cluster.MemberSet `pb:"12"` // they stay in sync (T17); valid with Gen
 }
 
 func (*Beat) Kind() Kind       { return KindBeat }

@@ -223,6 +223,9 @@ func (v *View) Decide(s *Service) Verdict {
 	if why := s.lacksTicket(to); why != "" {
 		return Verdict{Sentence: why}
 	}
+	if heir := v.awaitedHeir(s, to); heir != 0 {
+		return Verdict{Sentence: "waiting for " + v.name(heir) + ", which was chosen to start the service at this site"}
+	}
 	if why := v.awaitsReplica(s, to); why != "" {
 		return Verdict{Awaited: to.No, Blocked: !planned && s.Kind != "stop" && v.asks(s) != "", Sentence: why}
 	}
@@ -421,7 +424,7 @@ func (v *View) rank(s *Service, m *Member, name string, place int) (string, int)
 		return fmt.Sprintf("%s is set to avoid %s (to undo, run hanode service avoid %s --clear)", s.Name, name, s.Name), 0
 	case known && rep.Unhealthy && !(m.No == h.Node && len(s.Spec.Nodes) == 1):
 		rank -= 1000 // only where nobody else can
-	case h.Node == 0 && !s.Lock.Data && s.Lock.InSync.Has(m.No):
+	case m.No == s.Lock.Heir, h.Node == 0 && !s.Lock.Data && s.Lock.InSync.Has(m.No):
 		return "", rank + 4000 // a move between sites chose it, possibly for the replica of a service that requires this one
 	case !s.hasRun():
 		return "", rank + 3000 // a first start keeps nobody waiting, and who has spoken first is chance

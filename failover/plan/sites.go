@@ -2,7 +2,9 @@ package plan
 
 import (
 	"fmt"
+	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/ticket"
 )
 
@@ -40,4 +42,19 @@ func (s *Service) lacksTicket(m *Member) string {
 		return fmt.Sprintf("%s has no valid lease from the arbiter, so site %s may take over (see hanode site status)", m.Name, r.Other)
 	}
 	return s.lacksGroupTicket(m)
+}
+
+// heirPreferredFor is how long the standby of a site move leaves the first Grant to a reachable heir.
+const heirPreferredFor = 3 * time.Second
+
+// awaitedHeir returns the node for which the first Grant after a site move waits, or 0.
+func (v *View) awaitedHeir(s *Service, to *Member) cluster.MemberNo {
+	switch l := s.Lock; {
+	case l.Holder.Node != 0 || l.Ticket.Term == 0 || !l.Data:
+	case l.Heir == 0 && to.Own > min(s.Since, 2*v.Timing.Renew):
+		return to.No // if it has just failed, a Grant would destroy the proof that the service can return without loss
+	case l.Heir != 0 && to.No != l.Heir && !v.Silent(l.Heir) && s.Since < heirPreferredFor:
+		return l.Heir // the other site has confirmed the standby first
+	}
+	return 0
 }

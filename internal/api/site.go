@@ -41,7 +41,8 @@ type SiteService struct {
 	Group        string       `json:"group,omitempty"`         // with which it moves between the sites
 	GroupMembers List[string] `json:"group_members,omitempty"` // in start order
 	NoVolumes    bool         `json:"no_volumes,omitempty"`
-	LosesMemory  bool         `json:"loses_memory,omitempty"` // a move between the sites also loses its memory regions, whatever LossMs says
+	LosesMemory  bool         `json:"loses_memory,omitempty"`   // a move between the sites also loses its memory regions, whatever LossMs says
+	ImageCacheMs Millis       `json:"image_cache_ms,omitempty"` // the part of LossMs that is an estimate for unsynced writes in the cache of an image
 
 	Serving      *Serving     `json:"serving,omitempty"`       // absent if no node of Holder has reported it
 	Unheld       bool         `json:"unheld,omitempty"`        // each site takes the other one for the holder
@@ -77,7 +78,8 @@ type SiteQuery struct {
 	Local bool `json:"local" doc:"Report only what this node knows."`
 	Fresh bool `json:"fresh" doc:"With 'local': read users, programs and 'same_files' again."`
 	// Replica names a service: the answer is then only the asked node's replica of it. Older versions ignore this.
-	Replica string `json:"replica,omitempty" doc:"With 'local': report only this node's replica of the named service."`
+	Replica  string `json:"replica,omitempty" doc:"With 'local': report only this node's replica of the named service."`
+	Claimant string `json:"claimant,omitempty" doc:"Show the concession codes for the daemon with this ID, which 'hanode site claim' reports at the other site."`
 }
 
 // SiteStatus is what is known of other sites.

@@ -141,7 +141,7 @@ var (
 
 // Sites.
 var (
-	OpSiteStatus = Define[SiteQuery, *SiteStatus](Operation{Name: "site status", Route: "GET /v1/sites", Role: RoleRead, Query: []string{"local", "fresh", "replica"},
+	OpSiteStatus = Define[SiteQuery, *SiteStatus](Operation{Name: "site status", Route: "GET /v1/sites", Role: RoleRead, Query: []string{"local", "fresh", "replica", "claimant"},
 		Summary: "Returns the site that owns each service, the WAN links and the replication lag of each remote replica."})
 	OpSiteInvite = Define[SiteRequest, *Token](Operation{Name: "site invite", Route: "POST /v1/sites/invite", Role: RoleAdmin, NoPlan: true,
 		Summary: "Creates a single-use token with which another site links to this one."})

@@ -63,7 +63,7 @@ func (v *view) siteService(st *api.SiteStatus, sv api.SiteService) siteService {
 		out.Sites[0].State = ui.Word{Text: "is not running " + sv.Name, Tone: "bad"}
 	}
 	if sv.LossMs >= 0 {
-		out.Link.Text = ui.Span(sv.LossMs.D()) + " behind"
+		out.Link.Text = ui.Span((sv.LossMs - sv.ImageCacheMs).D()) + " behind"
 	}
 	if sv.NoVolumes {
 		out.Link.Text, out.Sites[1].State.Text = "no volumes", "is the standby site"
@@ -86,7 +86,7 @@ func (v *view) siteService(st *api.SiteStatus, sv api.SiteService) siteService {
 		if text := ui.ResyncText(&c); text != "" {
 			out.Notes = append(out.Notes, c.Node+": "+text)
 		}
-		if c.State == "follows" && c.Unable == "" && len(sv.Differences) == 0 && sv.LossMs >= 0 && (c.MaxLagMs <= 0 || sv.LossMs <= c.MaxLagMs) {
+		if c.State == "follows" && c.Unable == "" && len(sv.Differences) == 0 && sv.LossMs >= 0 && (c.MaxLagMs <= 0 || sv.LossMs-sv.ImageCacheMs <= c.MaxLagMs) {
 			out.Link.Tone = "good"
 		}
 	}

@@ -39,6 +39,9 @@ const (
 	handOverStall   = 10 * time.Second
 	lastWritesStall = 2 * time.Second
 
+	// standbyAfterHeir is how much longer than for the heir a handover waits for the other replicas of that site (T17).
+	standbyAfterHeir = time.Second
+
 	progressEvery = 250 * time.Millisecond
 	nearEvery     = 20 * time.Millisecond
 )
@@ -142,7 +145,7 @@ func (v *Copy) sendLastWrites(ctx context.Context, srv volumeServer) {
 }
 
 // awaitRemotes is awaitReplica for all remote replicas that are connected and need no resync.
-func (v *Copy) awaitRemotes(ctx context.Context, srv volumeServer, stall time.Duration, wanted func(left int64) bool) {
+func (v *Copy) awaitRemotes(ctx context.Context, srv volumeServer, stall time.Duration, wanted func(left int64) bool, except ...cluster.MemberNo) {
 	asking, cancel := context.WithTimeout(ctx, stall)
 	defer cancel()
 	st, err := srv.Status(asking)
@@ -151,7 +154,7 @@ func (v *Copy) awaitRemotes(ctx context.Context, srv volumeServer, stall time.Du
 	}
 	var all sync.WaitGroup
 	for _, far := range st.Remotes {
-		if far.Connected && far.Resync == nil {
+		if far.Connected && far.Resync == nil && !slices.Contains(except, far.Member) {
 			all.Go(func() { _, _ = v.awaitReplica(ctx, srv, far.Member, stall, wanted) })
 		}
 	}
@@ -159,10 +162,10 @@ func (v *Copy) awaitRemotes(ctx context.Context, srv volumeServer, stall time.Du
 }
 
 // awaitRemotesFor gives the remote replicas a limited time to receive the last writes.
-func (v *Copy) awaitRemotesFor(ctx context.Context, srv volumeServer, limit time.Duration) {
+func (v *Copy) awaitRemotesFor(ctx context.Context, srv volumeServer, limit time.Duration, except ...cluster.MemberNo) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	v.awaitRemotes(ctx, srv, limit, func(int64) bool { return true })
+	v.awaitRemotes(ctx, srv, limit, func(int64) bool { return true }, except...)
 }
 
 // finishHandOver waits for the guest that HandTo has named, if any. The server is drained.
@@ -181,6 +184,9 @@ func (v *Copy) finishHandOver(ctx context.Context, srv volumeServer) {
 		h.left = left
 		return current()
 	})
+	if err == nil {
+		v.awaitRemotesFor(ctx, srv, standbyAfterHeir, v.guestNo(h.to))
+	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if h.left = 0; current() {

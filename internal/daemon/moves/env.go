@@ -55,8 +55,9 @@ type Sites interface {
 	SharedNow() []snapshot.Shared
 	// LastSiteMove is the ID of the decision that last moved a service between sites.
 	LastSiteMove(service string) string
-	// Survey asks the nodes of all sites for their views. OwnView asks no other node.
+	// Survey asks the nodes of all sites for their views, SurveyHere those of this site, and OwnView no other node.
 	Survey(context.Context) survey.Views
+	SurveyHere(context.Context) survey.Views
 	OwnView(context.Context) *api.SiteStatus
 	// Call sends a request to a node of another site, and decodes its answer into reply.
 	Call(ctx context.Context, site, node, kind string, request, reply any) error
@@ -78,7 +79,6 @@ type Tickets interface {
 	Give(context.Context, ...tickets.Order) (*tickets.Move, error)
 	TakeBack(context.Context, *tickets.Move, tickets.Order) error
 	Release(context.Context, *tickets.Move, ...tickets.Part) ([]ticket.Word, error)
-	Take(ctx context.Context, o tickets.Order, node string, b tickets.Basis) (uint64, error)
 	TakeAll(context.Context, []tickets.Part) (uint64, error)
 }
 

@@ -24,7 +24,7 @@ import (
 //  1. It chooses a node at the other site, the heir, and waits until its replica has nearly caught up.
 //  2. It gives up the ticket. The service stops, and the heir's replica makes the last write durable.
 //  3. It releases the ticket. Until then, any error restores the service.
-//  4. The heir takes the ticket, and starts the service.
+//  4. The heir takes the ticket, and starts the service. If the heir fails, Resume continues or reverses the move.
 //
 // No step has a fixed time limit: each waits while the replica advances. Any node of the owning site
 // can move a service that does not run. The replicas are compared then, because nothing feeds them.
@@ -326,6 +326,9 @@ func (m *SiteMove) takeBack(ctx context.Context, given *tickets.Move, began time
 func (m *SiteMove) callHeir(ctx context.Context, kind string, request any) (*api.Outcome, error) {
 	var remote RemoteOutcome
 	if err := m.sites.Call(ctx, m.s.Peer, m.Heirs[0].Node, kind, request, &remote); err != nil {
+		if out, err := m.awaitResumed(ctx, err); out != nil || err != nil {
+			return out, err
+		}
 		return nil, &api.Error{Code: api.CodeFailed, Why: err.Error(),
 			What: fmt.Sprintf("%s was released to %s, which has not confirmed the takeover", survey.Subject(m.s), m.s.Peer),
 			Do: fmt.Sprintf("%s starts the service when it learns of the release. "+

@@ -200,9 +200,7 @@ func (s *fakeSite) TakeAll(ctx context.Context, parts []tickets.Part) (uint64, e
 	return 1, nil
 }
 
-func (s *fakeSite) Take(ctx context.Context, o tickets.Order, node string, b tickets.Basis) (uint64, error) {
-	return s.TakeAll(ctx, []tickets.Part{{Order: o, Node: node, Basis: b}})
-}
+func (s *fakeSite) SurveyHere(context.Context) survey.Views { return nil }
 
 func (s *fakeSite) Call(ctx context.Context, _, _, kind string, request, reply any) (err error) {
 	if err := s.call(ctx, "Call"); err != nil {

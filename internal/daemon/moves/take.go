@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/hanode/hanode/cluster/state"
@@ -67,7 +68,7 @@ func (m *SiteMover) Take(ctx context.Context, from string, q Released) (RemoteOu
 	if _, err := m.SharedWith(from, d.Service); err != nil {
 		return RemoteOutcome{}, err
 	}
-	if _, err := m.tickets.Take(ctx, m.takeOrder(d, zero), m.self, tickets.Basis{Released: &q.Word}); err != nil {
+	if err := m.inherit(ctx, tickets.Part{Order: m.takeOrder(d, zero), Node: m.self, Basis: tickets.Basis{Released: &q.Word}}); err != nil {
 		return RemoteOutcome{}, err
 	}
 	out, err := m.started(ctx, d, zero, nil)
@@ -93,7 +94,7 @@ func (m *SiteMover) TakeGroup(ctx context.Context, from string, takes []Released
 		o := m.takeOrder(&q.Decision, zero)
 		parts = append(parts, tickets.Part{Order: o, Node: q.Word.Heir, Basis: tickets.Basis{Released: &q.Word}})
 	}
-	if _, err := m.tickets.TakeAll(ctx, parts); err != nil {
+	if err := m.inherit(ctx, parts...); err != nil {
 		return RemoteOutcome{}, err
 	}
 	out, err := m.AwaitTaken(ctx, s, parts, zero, nil)
@@ -103,6 +104,37 @@ func (m *SiteMover) TakeGroup(ctx context.Context, from string, takes []Released
 		}
 	}
 	return RemoteOutcomeOf(out, err), nil
+}
+
+// standbyAnswersWithin bounds what a silent node adds to the outage of a move.
+const standbyAnswersWithin = time.Second
+
+// inherit takes released tickets. A second replica that has the last write is in sync from the start (T17).
+func (m *SiteMover) inherit(ctx context.Context, parts ...tickets.Part) error {
+	before := m.env.Snapshot() // the log ignores a standby that has restarted since then
+	st := before.State()
+	here := sync.OnceValue(func() survey.Views {
+		ctx, cancel := m.clock.WithTimeout(ctx, standbyAnswersWithin)
+		defer cancel()
+		return m.sites.SurveyHere(ctx)
+	})
+	for i := range parts {
+		p := &parts[i]
+		spec := st.Compiled().Service(p.Service)
+		_, last, lossless := p.Decision.Release()
+		if !lossless || spec == nil || len(spec.Volumes) == 0 {
+			continue
+		}
+		complete := func(node string) bool { return slices.Contains(here().NodesWith(m.sites.Own(), p.Service, last), node) }
+		for _, node := range spec.Nodes {
+			if n := st.MemberByName(node); n != nil && node != p.Node && before.Alive(n.No) && complete(node) && complete(p.Node) {
+				p.Basis.Standby = ticket.Run{Node: n.No, Inc: st.Group.Admission(n.No).Inc}
+				break
+			}
+		}
+	}
+	_, err := m.tickets.TakeAll(ctx, parts)
+	return err
 }
 
 // takeOrder continues the other site's decision at this site.

@@ -24,6 +24,7 @@ func (n *Node) openSites() {
 		Arbiter: arbiter.NewClient(func() *state.Arbiter {
 			return member.Ask(n.m, func(c *decide.Core) *state.Arbiter { return c.State().Arbiter })
 		}),
+		Resume: func(ctx context.Context, service string) error { return n.operator.Sites.ResumeMove(ctx, service) },
 		Candidates: func(ctx context.Context, services []string) ([]tickets.Candidate, string) {
 			return n.operator.Sites.Candidates(ctx, services)
 		}})

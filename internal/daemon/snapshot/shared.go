@@ -22,6 +22,8 @@ type Shared struct {
 	Remote     cluster.RemoteSpec // empty while the ticket outlives the remote block
 	SpareNodes []string           // the service's nodes at the site that does not hold it
 	InSync     []string
+	Ticket     ticket.Record
+	Conceded   ticket.Concession
 	Arbitrated bool
 	Followed   bool   // this site may serve it, and the other one may have a copy that could take over
 	Barred     string // why this node would not be given the service; "": it would
@@ -37,7 +39,7 @@ func SharedOf(c *decide.Core) (all []Shared) {
 		if t.Phase == ticket.None {
 			continue
 		}
-		s := Shared{Spec: spec, Peer: t.Other, Arbitrated: t.Arbiter != ""}
+		s := Shared{Spec: spec, Peer: t.Other, Ticket: *t, Arbitrated: t.Arbiter != ""}
 		s.Followed = c.MayBeFollowed(v)
 		if spec.OtherSite() == s.Peer {
 			s.Remote = spec.Remotes[0]
@@ -46,6 +48,7 @@ func SharedOf(c *decide.Core) (all []Shared) {
 			Term: uint64(t.Term), Failover: "manual", LossMs: api.NotKnown}
 		s.Group, s.GroupMembers = spec.Group, cluster.NamesOf(st.Compiled().Members(spec.Group))
 		s.NoVolumes, s.LosesMemory = len(spec.Volumes) == 0, len(spec.Memories) > 0
+		s.ImageCacheMs = api.Ms(spec.ImageCache())
 		if t.Mode == ticket.Automatic {
 			s.Failover = "automatic"
 		}
@@ -71,6 +74,9 @@ func SharedOf(c *decide.Core) (all []Shared) {
 			s.State = api.SiteMoving
 		}
 		s.Barred, s.Lock = whyBarred(c, v), lockOf(c, v)
+		if s.Lock.Quorum { // the log of an isolated node may be outdated
+			s.Conceded = t.Conceded(ticket.Run(v.Lock.Holder))
+		}
 		all = append(all, s)
 	}
 	return all
@@ -82,9 +88,6 @@ func lockOf(c *decide.Core, v *state.Service) *api.SiteLock {
 	_, _, _, quorum := c.Quorum()
 	out := &api.SiteLock{Quorum: quorum && c.Joined(), Resting: v.Stopped || l.Held, Sticky: l.Sticky, NeverServed: st.NeverServed(v),
 		Released: l.Ticket.Phase == ticket.Released, PeerHeardMs: api.NotKnown}
-	if out.Quorum { // the log of an isolated node may be outdated
-		out.ConcededTerm = l.Ticket.Conceded(ticket.Run(l.Holder)).Code(v.Name)
-	}
 	up := func(n cluster.MemberNo) bool { return n == c.Self() || c.Alive(n) }
 	if n := l.Holder.Node; n != 0 && st.Member(n) != nil && !st.Member(n).Removed {
 		out.LastActive, out.LastActiveUp = st.MemberName(n), up(n)

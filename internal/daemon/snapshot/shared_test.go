@@ -43,9 +43,9 @@ func TestWhatTheLogSaysAboutAServiceWithTwoSites(t *testing.T) {
 		c.Apply(&state.Command{Decision: &state.Decision{Service: "db", Values: values}})
 	}, "Release:{Term:2 Last:{Epoch:3 Generation:4 Sequence:5}}")
 	when("leaving", phase(ticket.Leaving), "State:moving")
-	when("away", func(c rig) { c.MoveAway("db") }, "State:away Holder:lyon", "SpareNodes:[a b]", "ConcededTerm:", "!Barred:")
+	when("away", func(c rig) { c.MoveAway("db") }, "State:away Holder:lyon", "SpareNodes:[a b]", "Conceded:", "!Barred:")
 	when("away without quorum", func(c rig) { c.MoveAway("db"); c.Down("b", "w") },
-		"Barred:its site has no quorum", "!ConcededTerm:")
+		"Barred:its site has no quorum", "!Conceded:")
 	when("owner unknown", phase(ticket.Blank), "Barred:its site does not know yet")
 	when("taken over", phase(ticket.Away), "Barred:a was the last active node")
 	when("drained", func(c rig) { c.EditMember("a", func(m *state.Member) { m.Drained = true }) }, "Barred:it is drained")

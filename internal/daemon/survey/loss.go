@@ -23,20 +23,26 @@ type SiteClock struct {
 // PossibleLoss is the most that a copy can lack now, as a span and by the clock of the site that wrote
 // it. Its age was read after asked.
 func PossibleLoss(k *api.SiteCopy, asked, now time.Time, source SiteClock) api.Risk {
+	return lossWithCache(k, 0, asked, now, source)
+}
+
+// lossWithCache adds the time for which an image keeps writes in its cache, where the replication does not see them.
+func lossWithCache(k *api.SiteCopy, cache time.Duration, asked, now time.Time, source SiteClock) api.Risk {
 	r := api.Risk{Unknown: true, Bytes: k.LagBytes, Operations: k.LagOps, AgeMs: api.NotKnown,
 		Text: fmt.Sprintf("the replication lag of %s is unknown, so any write made at %s may be missing", k.Node, k.From)}
 	if k.AgeMs < 0 {
 		return r
 	}
 	const unit = 100 * time.Millisecond
-	complete := asked.Add(-k.AgeMs.D() - time.Millisecond)
+	complete := asked.Add(-k.AgeMs.D() - cache - time.Millisecond)
 	r.AgeMs = api.Ms(now.Sub(complete))
 	clock := "by that site's clock"
 	if !source.Known {
 		clock = "by this site's clock; the other site's clock is unknown and may differ"
 	}
-	r.Text = fmt.Sprintf("at most the last %.1fs of writes. Writes that %s acknowledged after %s (%s) may be missing",
-		(r.AgeMs.D() + unit - 1).Truncate(unit).Seconds(), k.From, complete.Add(source.Least).Format("Jan 2 15:04:05.0 MST"), clock)
+	span := fmt.Sprintf("%.1fs", (r.AgeMs.D() + unit - 1).Truncate(unit).Seconds())
+	r.Text = fmt.Sprintf("%s. Writes that %s acknowledged after %s (%s) may be missing",
+		tickets.LostSpan(span+" of writes", cache), k.From, complete.Add(source.Least).Format("Jan 2 15:04:05.0 MST"), clock)
 	return r
 }
 
@@ -75,7 +81,7 @@ func (s Views) LossOf(sv *snapshot.Shared, k *api.SiteCopy, asked, now time.Time
 	if s.Complete(sv, k) {
 		return NoLoss
 	}
-	return PossibleLoss(k, asked, now, source)
+	return lossWithCache(k, sv.ImageCacheMs.D(), asked, now, source)
 }
 
 // Complete says that a replica is proven to have every acknowledged write: it equals the replicas in
@@ -88,12 +94,37 @@ func (s Views) Complete(sv *snapshot.Shared, k *api.SiteCopy) bool {
 		return true
 	}
 	ended, ok := s.lastServedTerm(sv)
+	last, known := s.ReleasedAt(sv.Name, ended)
+	return ok && known && PositionOf(k) == last
+}
+
+// ReleasedAt returns the last write of a term, if any node knows that the term ended in a move without loss.
+func (s Views) ReleasedAt(service string, term uint64) (last cluster.Position, ok bool) {
 	for node := range s {
-		if l := s.ServiceOf(node, sv.Name).Lock; ok && l != nil && l.Release != nil && l.Release.Term == ended {
-			return k.Position == l.Release.Last
+		if l := s.ServiceOf(node, service).Lock; l != nil && l.Release != nil && l.Release.Term == term {
+			return PositionOf(&api.SiteCopy{Position: l.Release.Last}), true
 		}
 	}
-	return false
+	return last, false
+}
+
+// NodesWith lists the nodes of a site that could start a service from a replica that ends exactly with last.
+func (s Views) NodesWith(site, service string, last cluster.Position) (nodes []string) {
+	for _, k := range s.UsableAt(site, service) {
+		if k.NoVolumes || k.State != "resync" && PositionOf(k) == last {
+			nodes = append(nodes, k.Node)
+		}
+	}
+	return nodes
+}
+
+// WillServe reports whether the holding site serves, or will without an operator. A candidate that has
+// not reported its replica gets the benefit of the doubt.
+func (s Views) WillServe(service string, l *api.SiteLock) bool {
+	return slices.ContainsFunc(l.Candidates, func(node string) bool {
+		k := s.CopyOf(node, service, node)
+		return k == nil || k.Unable == ""
+	})
 }
 
 // hasAll says that a node's copy equals the newest copy in sync. Each of those has to answer.

@@ -17,17 +17,16 @@ func (l *lyon) loseConfirmation() {
 }
 
 func TestAReleaseCompletesOneMoveOnly(t *testing.T) {
-	release := Basis{Conceded: ticket.Concession{Term: 1, Released: true}}
 	order := func() Order { return Order{Service: "db", Who: "root", Decision: &state.Decision{Service: "db"}} }
 	t.Run("after it was used", func(t *testing.T) {
 		runLyon(t, lagOf(maxLoss), func(t *testing.T, l *lyon) {
 			l.keeper.sleep(t.Context(), time.Minute)
-			if _, err := l.keeper.Take(t.Context(), order(), "c", release); err != nil {
+			if _, err := l.keeper.Take(t.Context(), order(), "c", l.concededRelease()); err != nil {
 				t.Fatal(err)
 			}
 			l.loseConfirmation()
 			var refused *site.Refused
-			if _, err := l.keeper.Claim(t.Context(), order(), release); !errors.As(err, &refused) || l.record().Term != 1 {
+			if _, err := l.keeper.Claim(t.Context(), order(), l.concededRelease()); !errors.As(err, &refused) || l.record().Term != 1 {
 				t.Errorf("paris may have taken over meanwhile, and the repeated claim returns %v", err)
 			}
 		})
@@ -38,9 +37,13 @@ func TestAReleaseCompletesOneMoveOnly(t *testing.T) {
 			if _, err := l.keeper.Take(t.Context(), order(), "c", Basis{Released: &word}); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := l.keeper.Claim(t.Context(), order(), release); err != nil || !l.record().Allows(1) {
+			if _, err := l.keeper.Claim(t.Context(), order(), l.concededRelease()); err != nil || !l.record().Allows(1) {
 				t.Errorf("the claim returns %v, and the ticket is %+v", err, l.record())
 			}
 		})
 	})
+}
+
+func (l *lyon) concededRelease() Basis {
+	return Basis{Conceded: ticket.Concession{Term: 1, Released: true, For: read(l.keeper, ownRun)}}
 }

@@ -37,6 +37,8 @@ type Config struct {
 	// Candidates chooses a node of this site for each service of a group, or for a single service, or
 	// says why they cannot be taken over.
 	Candidates func(ctx context.Context, services []string) (_ []Candidate, whyNot string)
+	// Resume continues or reverses a planned move that has stalled after its Release, if that is possible.
+	Resume func(ctx context.Context, service string) error
 }
 
 // Keeper runs the tickets of one node.
@@ -46,7 +48,8 @@ type Keeper struct {
 	tasks group
 
 	mu        sync.Mutex
-	takeovers map[string]*takeover // by service
+	takeovers map[string]*takeover               // by service
+	runs      map[string]map[string]ticket.RunID // by site and node
 }
 
 // callWithin bounds one question, and one commit.
@@ -54,7 +57,7 @@ const callWithin = 3 * time.Second
 
 // NewIn returns a Keeper that runs in env. It starts nothing.
 func NewIn(env Env, cfg Config) *Keeper {
-	return &Keeper{cfg: cfg, env: env, tasks: group{on: env}, takeovers: map[string]*takeover{}}
+	return &Keeper{cfg: cfg, env: env, tasks: group{on: env}, takeovers: map[string]*takeover{}, runs: map[string]map[string]ticket.RunID{}}
 }
 
 // Run works until ctx ends. A question that gets no answer is put again in the next round.
@@ -123,6 +126,9 @@ func (k *Keeper) ask(ctx context.Context, e decide.Errand, node string) (answers
 	}
 	if err == nil {
 		k.env.Step(decide.Answered{Errand: e, Answers: answers})
+		if node != "" {
+			k.noteRun(e.Site, node, answers[0].Run)
+		}
 	}
 	return answers, err
 }
@@ -152,7 +158,9 @@ func (k *Keeper) Answer(ctx context.Context, from string, questions []ticket.Que
 	k.env.Step(decide.Asked{Site: from, Questions: questions})
 	answers := make([]ticket.Answer, len(questions))
 	commands := make([]*state.Command, len(questions))
+	var run ticket.RunID
 	joined := read(k, func(c *decide.Core) bool {
+		run = ownRun(c)
 		for i, q := range questions {
 			answers[i], commands[i] = c.Reply(from, q)
 		}
@@ -174,5 +182,8 @@ func (k *Keeper) Answer(ctx context.Context, from string, questions []ticket.Que
 		}
 	}
 	commits.wait()
+	if len(answers) > 0 {
+		answers[0].Run = run
+	}
 	return answers, nil
 }

@@ -53,6 +53,9 @@ func runLyon(t *testing.T, lag func(*lyon) time.Duration, test func(*testing.T, 
 		l.register = ticket.OpenRegister(ticket.Kept{}, l.Now(), 7)
 		l.parisRenews()
 		l.keeper = NewIn(l, Config{Log: slog.New(slog.DiscardHandler), Arbiter: l,
+			Resume: func(ctx context.Context, service string) error {
+				return errorOf(l.keeper.Take(ctx, orderFor(service), "c", Basis{Released: &releasedToC}))
+			},
 			Candidates: func(context.Context, []string) ([]Candidate, string) {
 				return []Candidate{{"c", time.Since(l.began) + lag(l)}}, ""
 			}})

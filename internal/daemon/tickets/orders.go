@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/state"
@@ -26,6 +27,8 @@ type Basis struct {
 	ArbiterOff bool         // and the arbiter
 	// Conceded is what the other site showed a person (T16), if anything.
 	Conceded ticket.Concession
+	// Standby is a second run of this site whose replica has the last write of the released term (T17), if any.
+	Standby ticket.Run
 }
 
 var errChanged = refuse(seeStatus+", then run the command again", "the ticket changed while the command was running")
@@ -85,6 +88,19 @@ func LostWithRegions(volumes string) string {
 	return RegionsStay + ". On volumes: " + volumes
 }
 
+// LostSpan states a loss such as "3s of writes". It is no upper bound if it includes the cache of an image.
+func LostSpan(span string, cache time.Duration) string {
+	if cache == 0 {
+		return "at most the last " + span
+	}
+	return "about the last " + span + ", including " + CachedWrites(cache)
+}
+
+// CachedWrites describes cluster.ServiceSpec.ImageCache.
+func CachedWrites(cache time.Duration) string {
+	return fmt.Sprintf("an estimated %v of writes in the cache of an image that were not fsynced", cache)
+}
+
 func (v *view) wrongPhase() error {
 	switch v.Phase {
 	case ticket.Here:
@@ -134,7 +150,7 @@ func (k *Keeper) TakeAll(ctx context.Context, parts []Part) (uint64, error) {
 	}
 	var changes []change
 	for i, p := range parts {
-		changes = append(changes, change{p.Order, views[i], ticket.Command{Op: ticket.Inherit, Word: *p.Basis.Released, Node: k.runOf(p.Node)}})
+		changes = append(changes, change{p.Order, views[i], ticket.Command{Op: ticket.Inherit, Word: *p.Basis.Released, Node: k.runOf(p.Node), Standby: p.Basis.Standby}})
 	}
 	_, _, err = k.commit(ctx, changes...)
 	if views, _ := k.lookAll(parts); views != nil && inherited(parts, views) {
@@ -246,9 +262,8 @@ func (k *Keeper) declare(ctx context.Context, parts []Part, views []*view) (uint
 	var changes []change
 	var arbitrated []*view
 	for i, v := range views {
-		if b := parts[i].Basis; !b.SiteOff && !v.MayUse(b.Conceded, v.unused) {
-			return 0, refuse("run hanode site status at "+v.Other+" again. If it shows the same code, restore the WAN link, or power off that site and use --i-have-verified-off",
-				"the code for term %d is outdated or has been used: %s is in term %d (%s) at this site", b.Conceded.Term, v.name, v.Term, v.Phase)
+		if b := parts[i].Basis; !b.SiteOff && !v.MayUse(b.Conceded, k.claimant(v)) {
+			return 0, RefuseCode(v.name, v.Other, v.run)
 		}
 		if v.Arbiter != "" {
 			arbitrated = append(arbitrated, v)

@@ -47,7 +47,7 @@ func TestAConcessionCodeIsRefusedAfterTheSiteHasServed(t *testing.T) {
 				l.inherit()
 				l.changeService(func(s *state.Service) { s.Lock.Epoch, s.Lock.Holder = s.Lock.Epoch+1, holder })
 				l.loseConfirmation()
-				_, err := l.keeper.Claim(t.Context(), orderFor("db"), Basis{Conceded: ticket.Concession{Term: 1, Released: true}})
+				_, err := l.keeper.Claim(t.Context(), orderFor("db"), l.concededRelease())
 				if wantRefusal(t, err, "outdated or has been used"); l.record().Allows(1) {
 					t.Error("lyon may serve again: two sites can be active")
 				}

@@ -31,18 +31,29 @@ func (v *view) due() bool {
 
 // considerTakeovers begins the takeovers that are due. One that fails is tried in the next round.
 func (k *Keeper) considerTakeovers(ctx context.Context, errands []decide.Errand) {
+	names := read(k, func(c *decide.Core) (unserved []string) {
+		st := c.State()
+		for i := range st.Services {
+			if s := &st.Services[i]; !s.Stopped && st.NeverServed(s) {
+				unserved = append(unserved, s.Name)
+			}
+		}
+		return unserved
+	})
 	for _, e := range errands {
 		for _, q := range e.Questions {
-			if e.Site == "" || q.Holds || !q.Word.Automatic && q.Word.Heir == "" {
-				continue
+			if e.Site != "" && !q.Holds && (q.Word.Automatic || q.Word.Heir != "") {
+				names = append(names, q.Service)
 			}
-			switch v, err := k.look(q.Service); {
-			case err != nil:
-			case v.due():
-				k.attempt(ctx, v, k.seize)
-			case v.Phase == ticket.Away && v.Heir == v.self:
-				k.attempt(ctx, v, k.inherit)
-			}
+		}
+	}
+	for _, name := range names {
+		switch v, err := k.look(name); {
+		case err != nil:
+		case v.due():
+			k.attempt(ctx, v, k.seize)
+		case v.arriving():
+			k.attempt(ctx, v, k.resume)
 		}
 	}
 }
@@ -74,35 +85,26 @@ func (k *Keeper) attempt(ctx context.Context, v *view, take func(context.Context
 	})
 }
 
-// inherit completes a planned move whose order did not arrive.
-func (k *Keeper) inherit(ctx context.Context, v *view) error {
-	word := v.Word()
-	waiting, cancel := k.env.WithTimeout(ctx, heirWaits)
+// arriving reports whether the service has left one site and has not been granted at the other.
+func (v *view) arriving() bool {
+	return v.Heir != "" || v.Phase == ticket.Here && v.unused && v.resting == ""
+}
+
+// resume gives a move time to complete, and then calls Config.Resume (T18). The heir is the first to try.
+func (k *Keeper) resume(ctx context.Context, v *view) error {
+	term, wait := v.Term, 2*heirWaits
+	if v.Heir == v.self {
+		wait = heirWaits
+	}
+	waiting, cancel := k.env.WithTimeout(ctx, wait)
 	defer cancel()
-	if _, err := k.await(waiting, v.name, func(v *view) bool { return v.Word() != word }); err == nil {
+	if _, err := k.await(waiting, v.name, func(v *view) bool { return v.Term != term || !v.arriving() }); err == nil || ctx.Err() != nil {
 		return nil
 	}
-	views, err := k.lookAtGroup(v)
-	if err != nil {
-		return err
+	if err := k.cfg.Resume(ctx, v.name); err != nil {
+		k.cfg.Log.Warn("cannot resume an interrupted site switchover", "service", v.unit(), "err", err)
 	}
-	var parts []Part
-	for _, v := range views {
-		word := v.Word()
-		switch {
-		case v.Holds():
-		case v.Phase != ticket.Away || v.Heir == "":
-			return fmt.Errorf("%s has not reported that it released %s", v.Other, v.name)
-		default:
-			d := k.decision(v, "site-switchover", "%s had started a switchover to %s, but the final step of that command did not arrive", v.Other, v.Heir)
-			d.Lost = "nothing acknowledged"
-			parts = append(parts, Part{Order{Service: v.name, Who: d.OrderedBy, Decision: d}, v.Heir, Basis{Released: &word}})
-		}
-	}
-	if len(parts) > 0 {
-		_, err = k.TakeAll(ctx, parts)
-	}
-	return err
+	return nil
 }
 
 // seize takes a service over whose holder's time has run out (T9), together with its group.
@@ -158,7 +160,7 @@ func (k *Keeper) takeover(ctx context.Context, views []*view, silent time.Durati
 	}
 	const unit = 100 * time.Millisecond
 	for i, v := range views {
-		node, loss := candidates[i].Node, (ticket.PossibleLoss(candidates[i].Age, silent) + unit - 1).Truncate(unit)
+		node, loss := candidates[i].Node, (ticket.PossibleLoss(candidates[i].Age, silent) + v.spec.ImageCache() + unit - 1).Truncate(unit)
 		if loss > v.spec.MaxLoss {
 			return nil, fmt.Errorf("the replica of %s on %s may be missing %s of writes, which exceeds max_loss (%s)", v.name, node, loss, v.spec.MaxLoss)
 		}
@@ -169,7 +171,7 @@ func (k *Keeper) takeover(ctx context.Context, views []*view, silent time.Durati
 		}
 		d := k.decision(v, "site-failover", "%s", because)
 		if d.Lost = "nothing"; replicated {
-			d.Lost = fmt.Sprintf("at most the last %s of writes at %s", loss, v.Other)
+			d.Lost = LostSpan(fmt.Sprintf("%s of writes at %s", loss, v.Other), v.spec.ImageCache())
 			d.Values = map[string]string{"possible_loss_ms": strconv.FormatInt(loss.Milliseconds(), 10)}
 		}
 		d.Steps = []state.Step{

@@ -21,6 +21,7 @@ type view struct {
 	spec    *cluster.ServiceSpec
 	move    state.SiteMove
 	self    string // this node's name
+	run     ticket.RunID
 	active  string // the node that holds the lock; "": everything is shut
 	arbiter string // the id of the arbiter that this site has joined
 	unable  string // why this node would not take over automatically
@@ -70,7 +71,7 @@ func (k *Keeper) viewOf(c *decide.Core, service string) *view {
 	st := c.State()
 	s := st.ServiceByName(service)
 	v := &view{Record: s.Lock.Ticket, name: service, now: k.env.Now(), agent: agent, move: s.SiteMove,
-		spec: st.Compiled().Service(service), self: st.MemberName(c.Self()), arbiter: st.ArbiterID()}
+		spec: st.Compiled().Service(service), self: st.MemberName(c.Self()), run: ownRun(c), arbiter: st.ArbiterID()}
 	v.unable, v.epoch, v.unused = c.WhyNoTakeover(service), s.Lock.Epoch, st.NeverServed(s)
 	if n := s.Lock.Holder.Node; n != 0 {
 		v.active = st.MemberName(n)
@@ -117,6 +118,9 @@ type Standing struct {
 	NoTakeover   string        // why this site does not take over from a holder whose time has run out
 	ArbiterHeard time.Duration // since the arbiter answered this node; -1: it has not
 	HolderSilent time.Duration // since the arbiter heard the holder; -1: not known
+
+	Claimant ticket.Claimant // this run, as the user of a concession code
+	PeerRuns []ticket.RunID  // the last known runs of the other site
 }
 
 // Standing tells of one service. It must not be called on the member's loop.
@@ -127,6 +131,7 @@ func (k *Keeper) Standing(service string) Standing {
 		return s
 	}
 	s.Waits, s.NotAutomatic = v.waits(), v.notAutomatic()
+	s.Claimant, s.PeerRuns = k.claimant(v), k.runsAt(v.Other)
 	heard := v.agent.Arbiter
 	if heard.At != 0 {
 		s.ArbiterHeard = v.now.Sub(heard.At)

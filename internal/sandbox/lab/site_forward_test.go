@@ -69,26 +69,11 @@ func (o *office) losesDuringAMove(victim, step, host, reports string) {
 	if victim != nodeA {
 		o.types(nodeA, "rm -f hold")
 	}
-	granted := step == "granted"
-	if victim == lyon && step != "stopping" && !granted { // on a busy machine the fault can come after the Grant
-		o.until("d misses c", siteWait, func() bool {
-			s := o.sites(lyonStandby).Services
-			if len(s) != 1 || s[0].Lock.LastActive == lyon && s[0].Lock.LastActiveUp || slices.Contains(s[0].Lock.Candidates, lyon) {
-				return false
-			}
-			granted = s[0].Lock.LastActive != ""
-			return true
-		})
-		o.Logf("c was granted the service: %v", granted)
-	}
 	active, remedies := o.goesForward(off...)
 	for _, r := range remedies {
-		if r.CanLoseData && !granted {
+		if r.CanLoseData && (victim == lyon || step != "granted") {
 			o.Errorf("every write is on a running node, and the remedy can lose data: %s", r.Line())
 		}
-	}
-	if needed := victim != nodeA && (step == "released" || step == "taken"); needed && len(remedies) == 0 {
-		o.Log("the fault came too late for this step: the service started without a command")
 	}
 	o.hasFiles(active, kept...)
 	o.cutsLine(false)

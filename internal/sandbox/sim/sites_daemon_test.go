@@ -41,7 +41,8 @@ type daemon struct {
 
 func (h *host) startDaemon() {
 	d := &daemon{h: h, ctx: &timeout{Context: context.Background(), w: h.w, deadline: math.MaxInt64}}
-	d.keeper = tickets.NewIn(d, tickets.Config{Log: slog.New(slog.DiscardHandler), Arbiter: d, Candidates: d.candidates})
+	d.keeper = tickets.NewIn(d, tickets.Config{Log: slog.New(slog.DiscardHandler), Arbiter: d, Candidates: d.candidates,
+		Resume: func(ctx context.Context, service string) error { return d.mover.Resume(ctx, service) }})
 	d.startMover()
 	h.daemon = d
 	d.Go(func() { _ = d.keeper.Run(d.ctx) }) // Run returns no error

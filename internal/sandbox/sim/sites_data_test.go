@@ -180,18 +180,22 @@ type release struct {
 }
 
 // ticketChanged counts an accepted command. The heir of a release without loss must have every acknowledged write,
-// and I2 then covers those writes at its site too. Any other term may begin without them.
+// and I2 then covers those writes at its site too, or wherever the move is resumed. Any other term may begin without them.
 func (p *place) ticketChanged(s *state.Service, cmd *state.Command) {
 	w, c := p.w, cmd.Ticket.Command
 	p.res.Accepted[c.Op]++
-	switch a, from := w.acked(s.No), w.otherSite().place().released; {
+	a, from := w.acked(s.No), w.otherSite().place().released
+	if c.Word == p.released.word { // the service returns
+		from = p.released
+	}
+	switch {
 	case c.Op == ticket.Release && s.Lock.Data && cmd.Decision.Lost == "nothing":
 		w.checkHeir(s, w.otherSite().nodeNamed(c.Word.Heir))
 		p.released = release{s.Lock.Ticket.Word(), *a}
 	case c.Op == ticket.Release && s.Lock.Data && cmd.Reason != acceptsLoss:
 		w.fail("a site switchover states a loss that the operator has not accepted: %s", cmd.Decision.Lost)
 	case !w.top[s.No].Ticket.Elsewhere() || !s.Lock.Ticket.Holds():
-	case c.Op == ticket.Inherit && s.Lock.Data && c.Word == from.word && w.hosts[c.Node.Node-1].name == c.Word.Heir:
+	case c.Op == ticket.Inherit && s.Lock.Data && c.Word == from.word && (w.hosts[c.Node.Node-1].name == c.Word.Heir || cmd.Who == "policy"):
 		a.floor, a.ops = from.acked.floor, slices.Clone(from.acked.ops)
 	default:
 		a.floor, a.ops = s.Lock.Epoch, nil

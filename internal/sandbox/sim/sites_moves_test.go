@@ -268,13 +268,19 @@ func (e *moveEnv) OwnView(context.Context) *api.SiteStatus {
 
 // Survey asks all nodes of both sites. Each view is as old as its trip.
 func (e *moveEnv) Survey(ctx context.Context) survey.Views {
+	return e.surveyOf(ctx, slices.Concat(e.h.w.nodes(), e.h.w.otherSite().nodes()))
+}
+
+func (e *moveEnv) SurveyHere(ctx context.Context) survey.Views { return e.surveyOf(ctx, e.h.w.nodes()) }
+
+func (e *moveEnv) surveyOf(ctx context.Context, nodes []*host) survey.Views {
 	ctx, cancel := e.WithTimeout(ctx, 1500*time.Millisecond)
 	defer cancel()
 	w, views := e.h.w, survey.Views{e.h.name: e.OwnView(ctx)}
 	if e.err(ctx) != nil {
 		return views
 	}
-	p, nodes, wake, waiting := w.place(), slices.Concat(w.nodes(), w.otherSite().nodes()), e.waker(), true
+	p, wake, waiting := w.place(), e.waker(), true
 	for _, to := range nodes {
 		if to == e.h || to.w == w && !w.conn(e.h.i, to.i) {
 			continue

@@ -37,7 +37,7 @@ func (p *pair) operator() {
 			_, err := d.Commit(ctx, &state.Command{Who: byOperator.Who, Ticket: back})
 			return err
 		})
-	case r.Phase == ticket.Away && r.Heir != "" && x.chance(2): // a site failover of a service that no site owns
+	case r.Phase == ticket.Away && r.Heir != "" && x.chance(10): // a site failover of a service that no site owns
 		d.take(released)
 	case time.Duration(x.t)+commandWithin > x.o.Faults:
 	case x.chance(p.patience) && w.otherSite().off() && d.proposed == nil:

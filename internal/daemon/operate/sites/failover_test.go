@@ -15,8 +15,8 @@ func declareOff(parties ...string) api.SiteMoveRequest {
 	return api.SiteMoveRequest{Order: Alice, Service: "db", VerifiedOff: parties}
 }
 
-func conceding() api.SiteMoveRequest {
-	return api.SiteMoveRequest{Order: Alice, Service: "db", ConcededTerm: ticket.Concession{Term: 2}.Code("db")}
+func conceding(released bool) api.SiteMoveRequest {
+	return api.SiteMoveRequest{Order: Alice, Service: "db", ConcededTerm: ticket.Concession{Term: 2, Released: released}.Code("db", 7)}
 }
 
 func TestSiteFailover(t *testing.T) {
@@ -46,7 +46,7 @@ func TestSiteFailoverIsRefused(t *testing.T) {
 	try("no quorum", r, `no-quorum`, atLyon, Down("b", "w"))
 	try("at the wrong site", api.SiteMoveRequest{Service: "db", To: "lyon"}, `refused~must run at the site`, atLyon)
 	try("wrong name", declareOff("nice"), `not-found~other site of db is lyon`, atLyon)
-	try("conceded term", conceding(), `usage~only be used with site claim`, atLyon)
+	try("conceded term", conceding(false), `usage~only be used with site claim`, atLyon)
 	try("not declared", declareOff(), `refused~not confirmed that lyon | !take`, atLyon, SiteLost)
 	try("reachable", r, `refused~x is reachable`, atLyon)
 	try("newer replica", r, `refused~x at lyon has writes`, atLyon, releasedByLyon, xIsNewer)
@@ -70,8 +70,13 @@ func TestSiteClaim(t *testing.T) {
 	try("declared", r, `claim.Basis.SiteOff | claim.Decision.Lost~unless lyon has run`, alone)
 	try("plan", moveDB(Plan), `Plan.VerifiedOff=lyon | !claim`, alone)
 	try("not declared", declareOff(), `refused~not confirmed`, alone)
-	try("conceded", conceding(), `claim.Basis.Conceded.Term=2 | claim.Decision.Lost=nothing | claim.Decision.Sentence~had conceded`, alone)
-	try("the release has not arrived", conceding(), `take.Basis.Conceded.Term=2 | !take.Basis.SiteOff`, atLyon, SiteLost)
+	inRun := func(run ticket.RunID) Step { return func(e *Env) { e.Tickets.State.Claimant.Run = run } }
+	inTerm2, plan := ticketOfDB(func(r *ticket.Record) { r.Term = 2 }), conceding(false)
+	plan.Plan = true
+	try("a plan with the code of an earlier run", plan, `refused~outdated`, alone, inTerm2, inRun(8))
+	try("a plan with the code of another term", plan, `refused~outdated`, alone, inRun(7))
+	try("conceded", conceding(false), `claim.Basis.Conceded.Term=2 | claim.Decision.Lost~cannot be compared | claim.Decision.Sentence~had conceded`, alone, inTerm2, inRun(7))
+	try("the release has not arrived", conceding(true), `take.Basis.Conceded.Term=2 | !take.Basis.SiteOff`, atLyon, SiteLost, inRun(7))
 	try("mistyped", api.SiteMoveRequest{Service: "db", ConcededTerm: "2"}, `refused~mistyped`, alone)
 	try("reachable", r, `refused~x is reachable`, atParis)
 	try("not owned", r, `refused~lyon owns`, atLyon, SiteLost)
@@ -89,4 +94,10 @@ func TestAnAutomaticFailoverNeedsAKnownLag(t *testing.T) {
 	try("known", "db", `Node=a | Age=1.001s | core.Age=1s > reported`, atLyon, automaticDB)
 	try("unknown", "db", `why~lag of a is unknown | !Node`, atLyon, ownReplica(func(s *data.Standing) { s.AgeKnown = false }))
 	try("owned here", "db", `why~no other site | !core`, atParis, automaticDB)
+}
+
+func TestTheLossOfAnImageIncludesItsCache(t *testing.T) {
+	image := All(sharedDB("volume \"data\" {\npath = \"/srv/db\"\nmode = \"async\"\nlayout = \"image\"\nsize = \"64MiB\"\n}"), Away("db"), replicating, SiteLost)
+	suite(t, (*Handlers).SiteFailover)("plan", moveDB(Plan), `Plan.Risk.Text~about the last 41 | Plan.Risk.Text~not fsynced`, image)
+	query(t, (*Handlers).SiteStatus)("status", everywhere, `Services.Notes~estimated 40s`, image)
 }

@@ -64,9 +64,9 @@ func (b *Handlers) declared(ctx context.Context, verb string, r api.SiteMoveRequ
 	}
 	shared := b.sharedNow()
 	for _, s := range survey.UnitOf(shared, &list[0]) {
-		if r.ConcededTerm != "" && conceded(s, r.ConcededTerm).Term == 0 {
-			return nil, api.Refusal("site claim of "+survey.Subject(s)+" refused", fmt.Sprintf("--conceded-term=%s is mistyped, or belongs to another service", r.ConcededTerm),
-				fmt.Sprintf("run hanode site status at %s, and copy the command that it shows for %s", s.Peer, s.Name))
+		by := b.Tickets.Standing(s.Name).Claimant
+		if r.ConcededTerm != "" && s.State != api.SiteHere && !s.Ticket.MayUse(conceded(s, r.ConcededTerm, by.Run), by) {
+			return nil, moves.SiteRefusal("site claim of "+survey.Subject(s), tickets.RefuseCode(s.Name, s.Peer, by.Run))
 		}
 	}
 	began := time.Now()
@@ -77,9 +77,9 @@ func (b *Handlers) declared(ctx context.Context, verb string, r api.SiteMoveRequ
 }
 
 // conceded finds the concession for a service among codes, which has one for each member of a group.
-func conceded(s *snapshot.Shared, codes string) ticket.Concession {
+func conceded(s *snapshot.Shared, codes string, run ticket.RunID) ticket.Concession {
 	for code := range strings.SplitSeq(codes, ",") {
-		if c, ok := ticket.ParseConcession(s.Name, code); ok {
+		if c, ok := ticket.ParseConcession(s.Name, code, run); ok {
 			return c
 		}
 	}
@@ -241,7 +241,7 @@ func (d *declaration) part(s *snapshot.Shared, kind, from, to string, plan *api.
 	} else if len(plan.VerifiedOff) > 0 {
 		why = fmt.Sprintf("%s declared %s powered off", d.r.Who, strings.Join(plan.VerifiedOff, " and the "))
 	}
-	basis.Conceded = conceded(s, d.r.ConcededTerm)
+	basis.Conceded = conceded(s, d.r.ConcededTerm, d.Tickets.Standing(s.Name).Claimant.Run)
 	return tickets.Part{Basis: basis, Order: tickets.Order{Service: s.Name, Who: d.r.Who, Reason: d.r.Reason, Decision: &state.Decision{Kind: kind, Service: s.Name, From: from, To: to,
 		OrderedBy: d.r.Who, Reason: d.r.Reason, Outcome: "done", Lost: plan.Risk.Text, Sentence: fmt.Sprintf("%s took over %s because %s", to, s.Name, why)}}}
 }
@@ -249,11 +249,13 @@ func (d *declaration) part(s *snapshot.Shared, kind, from, to string, plan *api.
 func (d *declaration) claim(ctx context.Context) (*api.Outcome, error) {
 	d.s = cmp.Or(append(slices.Concat(d.unit.In(api.SiteAway), d.unit.In(api.SiteUnconfirmed)), d.s)...)
 	s := d.s
+	getCode := fmt.Sprintf("only the WAN link is down, run hanode site status --claimant=%s at %s. If it shows a site claim command, run that on %s",
+		d.Tickets.Standing(s.Name).Claimant.Run, s.Peer, d.Self)
 	switch answer := d.all.NodesAt(s.Peer); {
 	case s.State == api.SiteAway && d.r.ConcededTerm != "" && len(answer) == 0: // the release has not arrived
 		return d.failover(ctx)
 	case s.State == api.SiteAway && !d.r.All:
-		return nil, api.Refusal(d.what+" refused", s.Peer+" owns the service", "if "+s.Peer+" is lost, run hanode site failover "+s.Name+" --plan")
+		return nil, api.Refusal(d.what+" refused", s.Peer+" owns the service", "if "+s.Peer+" is lost, run hanode site failover "+s.Name+" --plan. If "+getCode)
 	case s.State != api.SiteUnconfirmed:
 		return alreadyAt(s, d.r.Plan), nil
 	case len(answer) > 0:
@@ -264,7 +266,9 @@ func (d *declaration) claim(ctx context.Context) (*api.Outcome, error) {
 		Risk:  api.Risk{Unknown: true, Text: fmt.Sprintf("no data is lost unless %s has run %s in the meantime. In that case, one site's writes are saved as divergent writes when the sites reconnect", s.Peer, survey.Subject(s))},
 		Steps: numbered([]api.Step{{Text: "start " + survey.Subject(s) + " without confirmation from " + s.Peer, Who: []string{d.Self}}})}
 	if d.r.ConcededTerm != "" {
-		plan.Risk = survey.NoLoss
+		plan.Risk.Text = fmt.Sprintf("any writes that only %s has. The code shows that it had not taken over %s, but the replicas cannot be compared until the sites reconnect", s.Peer, survey.Subject(s))
+	} else {
+		plan.Warnings = append(plan.Warnings, "if "+getCode)
 	}
 	if d.r.Plan {
 		return &api.Outcome{Service: s.Name, Plan: d.Commits.Based(plan)}, nil

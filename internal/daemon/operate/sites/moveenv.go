@@ -27,3 +27,10 @@ func (e moveEnv) Replica(service string) (moves.Replica, bool) {
 	}
 	return run.Copies(), run.IsActive()
 }
+
+func (e moveEnv) SurveyHere(ctx context.Context) survey.Views { return e.b.surveyHere(ctx) }
+
+// ResumeMove is moves.SiteMover.Resume.
+func (b *Handlers) ResumeMove(ctx context.Context, service string) error {
+	return b.mover.Resume(ctx, service)
+}

@@ -20,7 +20,7 @@ func wayForward(s survey.Views, sv *snapshot.Shared) *api.Remedy {
 		return takeUnheld(s, sv)
 	}
 	holder, found := s.HolderView(sv)
-	if !found || holder.State != api.SiteHere || holder.Lock.Resting || willServe(s, sv.Name, holder.Lock) {
+	if !found || holder.State != api.SiteHere || holder.Lock.Resting || s.WillServe(sv.Name, holder.Lock) {
 		return nil
 	}
 	l := holder.Lock
@@ -46,15 +46,6 @@ func wayForward(s survey.Views, sv *snapshot.Shared) *api.Remedy {
 		return r
 	}
 	return nil
-}
-
-// willServe says whether the holding site serves, or will without an operator. A candidate that has
-// not reported its replica gets the benefit of the doubt.
-func willServe(s survey.Views, service string, l *api.SiteLock) bool {
-	return slices.ContainsFunc(l.Candidates, func(node string) bool {
-		k := s.CopyOf(node, service, node)
-		return k == nil || k.Unable == ""
-	})
 }
 
 // takeUnheld chooses the site that takes a service after a release that its heir has not taken.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/moves"
 	"github.com/hanode/hanode/internal/daemon/peers"
@@ -137,7 +138,10 @@ func (b *Handlers) AnswerOtherSites(s *site.Sites) {
 }
 
 // sharedNow adds to SharedOf what this node knows of the tickets beside the log.
-func (b *Handlers) sharedNow() []snapshot.Shared {
+func (b *Handlers) sharedNow() []snapshot.Shared { return b.sharedForClaimant(0) }
+
+// sharedForClaimant is sharedNow with the concession codes for one run of the other site; 0: for its last known runs.
+func (b *Handlers) sharedForClaimant(run ticket.RunID) []snapshot.Shared {
 	all := b.Cluster.Shared()
 	for i := range all {
 		s, t := &all[i], b.Tickets.Standing(all[i].Name)
@@ -149,9 +153,23 @@ func (b *Handlers) sharedNow() []snapshot.Shared {
 		if !heard.IsZero() {
 			s.Lock.PeerHeardMs = api.Ms(time.Since(heard))
 		}
-		if l := s.Lock; l.ConcededTerm != "" && l.Release != nil && (l.Released && s.Term == l.Release.Term || !l.Released && s.Term == l.Release.Term+1) && time.Since(heard) > peers.SilentAfter {
-			s.Notes = append(s.Notes, fmt.Sprintf("if only the WAN link is down, and %s is up but not running the service, run this there: hanode site claim %s --conceded-term=%s", s.Peer, s.Unit(), concededCodes(all, s)))
+		if run != 0 {
+			t.PeerRuns = []ticket.RunID{run}
 		}
+		s.Lock.ConcededTerm = s.Conceded.Code(s.Name, t.PeerRuns...)
+	}
+	for i := range all {
+		s, l := &all[i], all[i].Lock
+		movedThere := l.Release != nil && s.Conceded.Term == l.Release.Term+1
+		silent := l.PeerHeardMs < 0 || l.PeerHeardMs.D() > peers.SilentAfter
+		if s.Conceded.Term == 0 || run == 0 && !(movedThere && silent) {
+			continue
+		}
+		flag := "--plan" // it shows how to get a code
+		if l.ConcededTerm != "" {
+			flag = "--conceded-term=" + concededCodes(all, s)
+		}
+		s.Notes = append(s.Notes, fmt.Sprintf("if only the WAN link is down, and %s is up but not running the service, run this there: hanode site claim %s %s", s.Peer, s.Unit(), flag))
 	}
 	return all
 }

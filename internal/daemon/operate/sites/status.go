@@ -6,17 +6,20 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/moves"
 	"github.com/hanode/hanode/internal/daemon/peers"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/internal/daemon/survey"
+	"github.com/hanode/hanode/internal/daemon/tickets"
 	"github.com/hanode/hanode/replication/server"
 )
 
@@ -195,10 +198,16 @@ func (b *Handlers) SiteStatus(ctx context.Context, q api.SiteQuery) (*api.SiteSt
 	if q.Local {
 		return b.ownViewWith(ctx, q), nil
 	}
-	return b.bothSites(ctx), nil
+	run, err := strconv.ParseUint(cmp.Or(q.Claimant, "0"), 16, 32)
+	if err != nil {
+		return nil, api.Errorf(api.CodeUsage, "--claimant=%s is not valid; copy the value from hanode site claim --plan at the other site", q.Claimant)
+	}
+	return b.bothSitesFor(ctx, ticket.RunID(run)), nil
 }
 
-func (b *Handlers) bothSites(ctx context.Context) *api.SiteStatus {
+func (b *Handlers) bothSites(ctx context.Context) *api.SiteStatus { return b.bothSitesFor(ctx, 0) }
+
+func (b *Handlers) bothSitesFor(ctx context.Context, claimant ticket.RunID) *api.SiteStatus {
 	began := time.Now()
 	all := b.survey(ctx)
 	addAge(all, time.Since(began))
@@ -207,7 +216,7 @@ func (b *Handlers) bothSites(ctx context.Context) *api.SiteStatus {
 	for i := range out.Links {
 		out.Links[i].Clock = b.links.clockOf(out.Links[i].Guest) // the survey has just measured it
 	}
-	shared := b.sharedNow()
+	shared := b.sharedForClaimant(claimant)
 	for _, s := range shared {
 		out.Copies = append(out.Copies, all.Spares(&s)...)
 		v := outlookOf(all, &s, time.Since(b.Sites.Visit(s.Peer).Heard))
@@ -258,12 +267,14 @@ func outlookOf(s survey.Views, sv *snapshot.Shared, peerSilent time.Duration) ap
 	out.NotCompared = notCompared
 	heir, _ := s.Taker(sv, true)
 	if heir != nil {
-		out.LossMs = heir.AgeMs
+		if out.LossMs = heir.AgeMs; heir.AgeMs >= 0 {
+			out.LossMs += sv.ImageCacheMs
+		}
 		out.NotAutomatic = cmp.Or(s.ServiceOf(heir.Node, sv.Name).NotAutomatic, s.ServiceOf(out.Active, sv.Name).NotAutomatic)
 	}
 	lag := out.LossMs.D()
 	if len(s.NodesAt(sv.Holder)) == 0 { // max_loss does not count the time since the holder fell silent
-		lag -= min(lag, peerSilent)
+		lag = max(lag-peerSilent, sv.ImageCacheMs.D())
 	}
 	switch order := fmt.Sprintf("down until \"hanode site failover %s\" at %s", sv.Unit(), sv.Other); {
 	case len(s.NodesAt(sv.Other)) == 0:
@@ -285,6 +296,9 @@ func outlookOf(s survey.Views, sv *snapshot.Shared, peerSilent time.Duration) ap
 	}
 	if out.Unheld {
 		out.Notes = append(out.Notes, "neither site owns the service; this is normal for a moment during a move")
+	}
+	if cache := sv.Spec.ImageCache(); cache > 0 {
+		out.Notes = append(out.Notes, "a site failover can lose the replication lag, plus "+tickets.CachedWrites(cache))
 	}
 	if len(sv.Spec.Memories) > 0 {
 		out.Notes = append(out.Notes, regionsStay)

@@ -101,7 +101,8 @@ func TestTheRemedyForAServiceThatIsDown(t *testing.T) {
 	try("no owner", everywhere, `Services.Notes~neither site | Services.Remedy.Node=x | Services.Remedy.Text~Data may be lost
 		!Services.Remedy.Text~Make sure`, atLyon, releasedByLyon, xIsNewer)
 	try("the release was not received", everywhere,
-		`Services.Notes~--conceded-term=`+ticket.Concession{Term: 2, Released: true}.Code("db"),
+		`Services.Notes~--conceded-term=`+ticket.Concession{Term: 2, Released: true}.Code("db", 7),
+		func(e *Env) { e.Tickets.State.PeerRuns = []ticket.RunID{7} },
 		atLyon, SiteLost, Decided(released), ticketOfDB(func(r *ticket.Record) { r.Phase = ticket.Released }))
 }
 

@@ -130,6 +130,11 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 	for _, m := range moves {
 		notes = append(notes, m.String())
 	}
+	for i := range next.Services {
+		if why := next.Services[i].WhyMaxLossTooShort(); why != "" {
+			notes = append(notes, next.Services[i].Name+" will not fail over to its other site automatically: "+why)
+		}
+	}
 	notes = append(siteWarnings, notes...)
 	if r.Plan {
 		plan.Warnings = append(plan.Warnings, notes...)
