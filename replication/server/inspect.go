@@ -28,7 +28,7 @@ func Inspect(data, service, boot string, volumes []cluster.VolumeSpec) (loss.Rep
 	}
 	defer mine.Close()
 	defer unix.Flock(int(mine.Fd()), unix.LOCK_UN) // a child that is being forked shares the descriptor
-	if err := tree.Unprotect(dir); err != nil { // the daemon may still be cleaning up
+	if err := tree.Unprotect(dir); err != nil {    // the daemon may still be cleaning up
 		return loss.Replica{}, err
 	}
 	if err := s.noteRemount(); err != nil {
