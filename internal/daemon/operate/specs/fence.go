@@ -35,7 +35,7 @@ func (b *Handlers) checkFencing(ctx context.Context, now, next *cluster.Spec, r 
 	old := preflight.FenceChecks(now)
 	checks := slices.DeleteFunc(preflight.FenceChecks(next), func(k preflight.FenceCheck) bool {
 		return slices.ContainsFunc(old, func(o preflight.FenceCheck) bool {
-			return o.Target == k.Target && o.By == k.By && o.Device.Digest(o.Target) == k.Device.Digest(k.Target)
+			return o.Target == k.Target && o.By == k.By && o.Device.Action == k.Device.Action && o.Device.Digest(o.Target) == k.Device.Digest(k.Target)
 		})
 	})
 	if len(checks) == 0 {
@@ -48,6 +48,9 @@ func (b *Handlers) checkFencing(ctx context.Context, now, next *cluster.Spec, r 
 	b.Preflight.RunFenceChecks(ctx, checks)
 	for _, k := range checks {
 		note(k.By, fmt.Sprintf("fence_device %q", k.Device.Name), k.Failure, k.NotAsked, "check the agent, its parameters and the secrets file on that node")
+		if k.Warning != "" {
+			warnings = append(warnings, spec.Problem{Node: k.By, Where: fmt.Sprintf("fence_device %q", k.Device.Name), What: k.Warning, Remedy: `write action = "off"`})
+		}
 	}
 	return problems, warnings
 }
