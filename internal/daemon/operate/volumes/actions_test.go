@@ -120,6 +120,7 @@ func TestReplace(t *testing.T) {
 	try := action(t, api.VolumeReplace, outOfSync)
 	present := EditReplica(func(r *Replica) { r.Dirs = []string{"old"} })
 	try("lost disk", request{}, `Text~are recreated | call=replace [] | log`)
+	try("all disks are lost", request{}, `refused~--remove db*volume adopt`, InSync("db", "a", "b"), Inventory())
 	try("behind", request{}, `Text~is deleted (old) | call=replace [old] | log`, present)
 	try("fails", request{}, `failed~injected | log`, Fail("replace"))
 	try("only copy", request{}, `refused~data is at risk`, present, onlyCopy)

@@ -153,3 +153,8 @@ func (x *rebuild) advice() string {
 	}
 	return "repeat the command when " + service + " is running on a reachable node (hanode status shows how to start it)"
 }
+
+// noReplicaLeft reports whether no reachable replica of a service has data.
+func (b *Handlers) noReplicaLeft(ctx context.Context, service string) bool {
+	return !slices.ContainsFunc(b.Replicas.Inventory(ctx, service).Replicas, func(k loss.Replica) bool { return k.Reachable && k.HasData })
+}

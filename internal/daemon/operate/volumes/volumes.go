@@ -246,6 +246,11 @@ func (b *Handlers) volumeOrder(ctx context.Context, r *api.VolumeRequest, d *sta
 	what := fmt.Sprintf("volume %s of %s on %s refused", r.Action, name, d.Self)
 	k, _ := disks.Read(filepath.Join(b.StateDir, "volumes", name+".json")) // nothing is disconnected where nothing is remembered
 	reconnects := r.Action == api.VolumeConnect && k.Off                   // a disconnected replica can have been promoted
+	if r.Action == api.VolumeReplace && d.SelfIn && len(s.Copies().Present()) == 0 && b.noReplicaLeft(ctx, name) {
+		return commit.Refused(what, "no reachable node has a replica to rebuild this one from",
+			"mount the disks or start the nodes that have the data. If all replicas are lost, apply a spec without the service (--remove "+name+
+				"), unpack a backup on its first node, run hanode volume adopt there for each volume, and apply the original spec again")
+	}
 	if d.Active == d.Self && s.IsActive() && !reconnects {
 		if !s.Copies().Leads() {
 			return commit.Refused(what, d.Self+" is the active node, but its volume is not available", "start the service from another replica first; hanode status shows the command")
