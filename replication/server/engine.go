@@ -137,7 +137,8 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 	var volumes []stream.Volume
 	for i := range s.Volumes {
 		v := &s.Volumes[i]
-		t, err := tree.Open(v.Backing, tree.Options{Mount: v.Path, Path: withRealPaths(v.Backing), Header: func(dir string) error { return journal.CheckHeader(disk.OS{}, dir, s.header(i)) }})
+		t, err := tree.Open(v.Backing, tree.Options{Mount: v.Path, Path: withRealPaths(v.Backing), Rescan: st.Distrusted != "",
+			Header: func(dir string) error { return journal.CheckHeader(disk.OS{}, dir, s.header(i)) }})
 		if err != nil {
 			return ready, fmt.Errorf("volume %s/%s: %w", s.Service, v.Name, err)
 		}

@@ -138,3 +138,18 @@ func TestACopyWithoutAttributesIsDistrusted(t *testing.T) {
 		wantText(b, b.b.open().ready.Distrusted, "replaced with a copy")
 	})
 }
+
+func TestARestoredIndexIsIgnored(t *testing.T) {
+	simulate(t, func(b *testbed) {
+		b.pair()
+		b.b.kill()
+		b.must(b.b.job("cp index ../index"))
+		b.b.open()
+		b.a.write("orders", "new")
+		b.settle()
+		pass(time.Minute)
+		b.b.editState(func(st *journal.State) { st.Distrusted, st.Clean, st.Boot = "restored", false, "" })
+		b.must(b.b.job("cp ../index index"))
+		wantEqual(b, "known files", b.b.open().trees[0].Count(), 2)
+	})
+}

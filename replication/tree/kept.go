@@ -113,7 +113,7 @@ func (t *Tree) takeKept(root handle) (bool, error) {
 	if gone := DropKept(t.dir); gone != nil {
 		return false, gone
 	}
-	if err != nil {
+	if err != nil || t.opt.Rescan {
 		return false, nil
 	}
 	next, err := t.readKept(f, root)

@@ -57,6 +57,7 @@ type Options struct {
 	Header  func(dir string) error // checks the identity of the backing directory; nil: not checked
 	Mount   string                 // where the volume is mounted, to refuse one inside the other
 	Path    string                 // of the backing directory, if it is opened through Writable
+	Rescan  bool                   // ignore the saved index, which may have been restored from a backup
 	MaxOpen int                    // descriptors kept open; 0: a quarter of RLIMIT_NOFILE, at most 65536
 	Low     int64                  // bytes of free space under which Reserve allocates before it agrees; 0: 64 MiB
 	Floor   int64                  // bytes that are kept for names and attributes; 0: 4 MiB
