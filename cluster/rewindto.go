@@ -25,6 +25,7 @@ type PendingRewind struct {
 	To      Position `json:"to"`
 	Attempt Epoch    `json:"attempt,omitempty"` // the Grant that may stage the patch; 0: there has been none yet
 	Grant   Epoch    `json:"grant,omitempty"`   // the latest Grant since the request
+	NoUndo  bool     `json:"no_undo,omitempty"` // the operator has given up the present state
 }
 
 // MayStage reports whether the current tenure is the one attempt of the rewind (R2).

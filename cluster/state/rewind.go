@@ -25,6 +25,8 @@ type RewindRequest struct {
 	ToEpoch cluster.Epoch      `pb:"5"`
 	ToGen   cluster.Generation `pb:"6"`
 	ToSeq   uint64             `pb:"7"`
+
+	NoUndo bool `pb:"8"` // level 6
 }
 
 // To is the position of the restore point.
@@ -60,7 +62,7 @@ func (r *RewindRecord) Pending() cluster.PendingRewind {
 	if !r.Running() && !r.Failed() {
 		return cluster.PendingRewind{}
 	}
-	return cluster.PendingRewind{Number: r.Request.Number, To: r.Request.To(), Attempt: r.Attempt, Grant: r.Grant}
+	return cluster.PendingRewind{Number: r.Request.Number, To: r.Request.To(), Attempt: r.Attempt, Grant: r.Grant, NoUndo: r.Request.NoUndo}
 }
 
 // Granted notes a Grant. The first one after the request is the only attempt, and ends the rewind if it went to another node (R2).
@@ -205,7 +207,11 @@ func (s *State) rewindEnded(index uint64, c *Command, v *Service) {
 	n := r.Request.Number
 	switch r.Result.Outcome {
 	case cluster.Rewound:
-		s.event(index, c, "rewound", v.Name, "warn", fmt.Sprintf("%s was rewound to %s. The previous state has the bookmark %s", v.Name, r.Request.Point, cluster.UndoBookmark(n)))
+		previous := "has the bookmark " + cluster.UndoBookmark(n)
+		if r.Request.NoUndo {
+			previous = "was discarded, as requested"
+		}
+		s.event(index, c, "rewound", v.Name, "warn", fmt.Sprintf("%s was rewound to %s. The previous state %s", v.Name, r.Request.Point, previous))
 	case cluster.NotRewound:
 		s.event(index, c, "not-rewound", v.Name, "warn", fmt.Sprintf("rewind %d of %s was aborted and changed nothing: %s", n, v.Name, r.Result.Why))
 	case cluster.RewindFailed:

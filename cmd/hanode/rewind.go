@@ -137,15 +137,17 @@ not affected, and the restore point does not expire while it is open.
 }
 
 func rewindCloseCmd(e *env) *cobra.Command {
-	return &cobra.Command{
-		Use:               "close SERVICE [SNAPSHOT]",
-		Short:             "Unmount snapshots on this node",
-		Long:              `Unmounts one snapshot, or all that "hanode rewind open" has mounted for the service on this node.`,
+	var r api.CloseRequest
+	cmd := &cobra.Command{
+		Use:   "close SERVICE [SNAPSHOT]",
+		Short: "Unmount snapshots on this node",
+		Long: `Unmounts one snapshot, or all that "hanode rewind open" has mounted for the service on this node.
+If that would delete the only copy of a restore point, the command needs --discard.`,
 		Example:           "  hanode rewind close db",
 		Args:              serviceAndSnapshot,
 		ValidArgsFunction: e.completeServices,
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
-			r := api.CloseRequest{Service: args[0], ID: strings.Join(args[1:], "")}
+			r.Service, r.ID = args[0], strings.Join(args[1:], "")
 			_, err := rewindCall(ctx, e, api.OpRewindClose, r, func(w io.Writer, closed api.List[api.OpenSnapshot]) {
 				for _, s := range closed {
 					fmt.Fprintf(w, "Closed %s, the snapshot of %s.\n", ui.Clean(s.ID), ui.PointText(s.Point, e.Screen()))
@@ -157,6 +159,8 @@ func rewindCloseCmd(e *env) *cobra.Command {
 			return err
 		}),
 	}
+	cmd.Flags().StringSliceVar(&r.Discard, "discard", nil, "accept the loss of restore points of this `SERVICE` that only the snapshots keep")
+	return cmd
 }
 
 func serviceAndSnapshot(cmd *cobra.Command, args []string) error {

@@ -19,7 +19,8 @@ const rewindTimeout = 6 * time.Hour
 
 type rewindToOptions struct {
 	orderFlags
-	node string
+	node   string
+	noUndo bool
 }
 
 func rewindToCmd(e *env) *cobra.Command {
@@ -44,11 +45,12 @@ point, never with a mixture. Interrupting this command does not cancel the rewin
 	o.register(cmd, rewindTimeout)
 	o.registerBase(cmd)
 	cmd.Flags().StringVar(&o.node, "node", "", "use the archive on this node, and run the service there (default: the active node if it has the restore point)")
+	cmd.Flags().BoolVar(&o.noUndo, "no-undo", false, "discard the present state, so that the rewind works while the archive is not recording")
 	return cmd
 }
 
 func runRewindTo(ctx context.Context, e *env, service, when string, o rewindToOptions) error {
-	req := &api.RewindToRequest{Service: service, When: when, Timezone: e.pointQuery(service, when).Timezone, Node: o.node}
+	req := &api.RewindToRequest{Service: service, When: when, Timezone: e.pointQuery(service, when).Timezone, Node: o.node, NoUndo: o.noUndo}
 	// "5m ago" must not advance while the user reads the plan.
 	pin := func(p *api.Plan) {
 		if p.Rewind != nil {
@@ -69,9 +71,11 @@ func runRewindTo(ctx context.Context, e *env, service, when string, o rewindToOp
 		return err
 	}
 	pin(p)
-	return e.Print(p, func(w io.Writer) {
-		ui.Plan(w, p, "hanode rewind to "+service+" "+req.When+" --node "+req.Node, e.Screen())
-	})
+	command := "hanode rewind to " + service + " " + req.When + " --node " + req.Node
+	if o.noUndo {
+		command += " --no-undo"
+	}
+	return e.Print(p, func(w io.Writer) { ui.Plan(w, p, command, e.Screen()) })
 }
 
 // checkWorkingDirectory refuses a rewind that would kill this command and the user's shell. The rewind itself reports an unreachable daemon.

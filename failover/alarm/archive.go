@@ -11,6 +11,14 @@ var (
 		Action: "See [Rewind](../guides/rewind.md#gaps).",
 		Clears: "When the node is recording again"})
 
+	RewindSpace = declare(Kind{Code: "rewind-space", Severity: Warn, Ends: WithService,
+		Text:    "the archive of {object} on {node} is running out of space: {why}",
+		Remedy:  "restore what you need now; then add disk space, raise max_size or lower keep in the rewind block",
+		Section: ArchiveSection,
+		Meaning: "The history is near or above its limit, or has less space than the volumes take. Restore points may soon expire early.",
+		Action:  "See [Rewind](../guides/rewind.md#disk-space).",
+		Clears:  "When the history has enough space again"})
+
 	RewindShort = declare(Kind{Code: "rewind-short", Severity: Warn, Ends: WithService,
 		Text:    "restore points of {object} expire early on {node}: {why}",
 		Remedy:  "add disk space, raise max_size or lower keep in the rewind block",
@@ -21,9 +29,9 @@ var (
 
 	RewindDamaged = declare(Kind{Code: "rewind-damaged", Severity: Crit, Ends: WithService,
 		Text:    "the archive of {object} on {node} is damaged: {why}",
-		Remedy:  "check that node's disk, and restore from another node (see hanode rewind list {object})",
+		Remedy:  "check that node's disk; until the archive is repaired, restore from another node (see hanode rewind list {object})",
 		Section: ArchiveSection,
-		Meaning: "A file of the archive cannot be read, or the mirror differed from the replica.",
+		Meaning: "A part of the archive failed its checksum or is missing, or the mirror differed from the replica. The text says whether it was repaired.",
 		Action:  "See [Rewind](../guides/rewind.md#damage).",
-		Clears:  "When the next scrub finds no damage, or the archive is recreated"})
+		Clears:  "When a later scrub finds no damage, which is an hour after a repair, or the archive is recreated"})
 )

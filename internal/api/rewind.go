@@ -24,10 +24,11 @@ type Archive struct {
 	Why      string `json:"why,omitempty"` // why it is not recording
 	Earliest Time   `json:"earliest"`      // null: it has no restore point
 	Latest   Time   `json:"latest"`
-	LagMs    Millis `json:"lag_ms"` // how far the recorder is behind the service; -1: unknown
+	LagMs    Millis `json:"lag_ms"`           // how far the recorder is behind the service; -1: unknown
+	Damage   string `json:"damage,omitempty"` // that is not repaired
 
 	MirrorBytes  int64 `json:"mirror_bytes"`
-	HistoryBytes int64 `json:"history_bytes"` // overwritten and deleted data, limited by MaxBytes
+	HistoryBytes int64 `json:"history_bytes"` // overwritten and deleted data; bookmarks and mass changes can take it above MaxBytes
 	MaxBytes     int64 `json:"max_bytes"`
 	FreeBytes    int64 `json:"free_bytes"`
 	MinFreeBytes int64 `json:"min_free_bytes"`
@@ -73,7 +74,8 @@ type OpenSnapshot struct {
 	Paths    map[string]string `json:"paths"`   // mount point by volume
 	Purpose  string            `json:"purpose"` // such as "rewind open" or "backup offsite"
 	Writable bool              `json:"writable"`
-	Until    Time              `json:"until"` // null: until its job ends
+	Until    Time              `json:"until"`              // null: until its job ends
+	Expiring bool              `json:"expiring,omitempty"` // the restore point is deleted on this node when the snapshot closes
 }
 
 // RewindQuery asks for the archives of a service.
@@ -151,4 +153,10 @@ type Restored struct {
 	Path  string       `json:"path"` // of the copy
 	Files int64        `json:"files"`
 	Bytes int64        `json:"bytes"`
+}
+
+// ArchiveFetch is a request or a response between the recorders of two nodes.
+type ArchiveFetch struct {
+	Service string `json:"service" doc:"Service name."`
+	Data    []byte `json:"data,omitempty" doc:"The recorder's message, in base64."`
 }

@@ -16,4 +16,6 @@ var (
 		Summary: "Unmounts snapshots on this node, and returns them."})
 	OpRewindRestore = Define[RestoreRequest, *Restored](Operation{Name: "rewind restore", Route: "POST /v1/rewind/restore", Role: RoleAdmin, NoPlan: true,
 		Summary: "Copies a file or a directory from a restore point to a directory on this node."})
+	OpRewindFetch = Define[ArchiveFetch, ArchiveFetch](Operation{Name: "rewind fetch", Route: "POST /v1/rewind/fetch", Role: RoleAdmin,
+		Summary: "Reads a part of this node's archive. Nodes call it to repair their own."})
 )

@@ -13,6 +13,7 @@ type RewindToRequest struct {
 	When     string `json:"when" doc:"A time, a duration followed by 'ago', a bookmark or a position. To get exactly what a plan has shown, send its 'rewind.when'."`
 	Timezone string `json:"timezone" doc:"Time zone of a time without an offset, such as 'Europe/Paris'. Defaults to the node's."`
 	Node     string `json:"node" doc:"Node whose archive is used, and on which the service then runs. Defaults to the active node if it has the restore point."`
+	NoUndo   bool   `json:"no_undo,omitempty" doc:"Discard the present state instead of bookmarking it. This works while the archive is not recording."`
 	Local    bool   `json:"local" doc:"With 'plan': consider only the archive of this node. Nodes set it when they ask each other."`
 }
 
@@ -26,13 +27,14 @@ type RewindPlan struct {
 	Bytes          int64        `json:"bytes"`       // of content to write
 	SpaceBytes     List[int64]  `json:"space_bytes"` // that each volume needs on every replica while the rewind runs
 	Number         uint64       `json:"number"`
-	Undo           string       `json:"undo"` // the bookmark that the present state will get
+	Undo           string       `json:"undo"`              // the bookmark that the present state will get; empty with no_undo
+	Damaged        bool         `json:"damaged,omitempty"` // the archive has damage that is not repaired
 }
 
 // Rewound is a rewind that has finished.
 type Rewound struct {
 	Point   RestorePoint `json:"point"`
-	Undo    string       `json:"undo"` // the bookmark of the previous state
+	Undo    string       `json:"undo"` // the bookmark of the previous state; empty with no_undo
 	Files   int64        `json:"files"`
 	Bytes   int64        `json:"bytes"`
 	Missing List[string] `json:"missing"` // replicas that are not known to have the rewind yet

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	bolt "go.etcd.io/bbolt"
+	berrors "go.etcd.io/bbolt/errors"
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
@@ -29,6 +30,8 @@ type Config struct {
 	Boot    string // identifies the present boot of the host
 	Limits  Limits
 	Log     *slog.Logger
+	// RepairWait is how long a read of a damaged block waits for Repair before it fails.
+	RepairWait time.Duration
 
 	// Tests set these.
 	now        func() time.Time
@@ -44,6 +47,7 @@ type Limits struct {
 	MaxSize  int64         // 0: a quarter of the file system
 	MinFree  int64         // 0: a tenth of the file system
 	Shared   bool          // a volume is on the same file system
+	Routine  []string      // names of the bookmarks that backups set, which expire like other restore points
 	Scrub    time.Duration // 0: never
 	ReadRate int64         // bytes per second that a comparison may read; 0: it rests for a third of the time
 }
@@ -79,7 +83,9 @@ type state struct {
 	NextFile, NextContent uint64
 	MirrorBytes           int64
 	Running, Scrubbed     time.Duration // running time of the recorder: in total, and at the last scrub
-	Damaged               string
+	Damaged               string        // how the mirror differed from the replica
+	LostUntil             time.Duration `json:",omitempty"` // running time at which the restore points that damage took would have expired
+	Legacy                *legacyRange  `json:",omitempty"`
 }
 
 // removedVolume is a volume that older restore points still contain.
@@ -87,14 +93,6 @@ type removedVolume struct {
 	Index int // in Volumes
 	Name  string
 	File  uint64 // the last delta file with such a restore point
-}
-
-// fileInfo describes a delta file.
-type fileInfo struct {
-	No    uint64
-	Bytes int64         // including the contents in Freed
-	Ended time.Duration // running time
-	Freed []uint64      `json:",omitempty"` // contents that are deleted with the file
 }
 
 // Archive is the archive of one service on one node. Its methods may be called concurrently.
@@ -108,7 +106,9 @@ type Archive struct {
 	reader       openMirror
 	pending      *pending
 	written      bool // the delta file for pending exists, and the flush has to be completed
-	files        []fileInfo
+	files        []delta.File
+	expired      map[uint64]bool   // deleted contents whose checksums are still in meta
+	marks        map[string]uint64 // the delta file that the newest bookmark of each name needs
 	historyBytes int64
 	points       delta.Timeline
 	firstPoint   uint64 // serial number of points[0]
@@ -124,14 +124,21 @@ type Archive struct {
 	snapshots map[*Snapshot]bool // changed with both mu and view held
 
 	board board
+
+	damage      damage
+	savedReport string // with mu held
+	repairing   sync.Mutex
+	exports     sync.Map // *export by id
 }
 
 // Names in the directory of an archive.
 const (
-	markerName = "format"
-	metaName   = "meta"
-	dataName   = "data"
-	deltasName = "deltas"
+	markerName   = "format"
+	metaName     = "meta"
+	dataName     = "data"
+	deltasName   = "deltas"
+	damagedName  = "damaged"
+	incomingName = "incoming"
 )
 
 func marker(service string) string { return "hanode rewind archive 1\nservice " + service + "\n" }
@@ -164,7 +171,7 @@ func Delete(dir, service string) error {
 	if exists, _ := CheckDir(dir, service); !exists {
 		return nil
 	}
-	if err := deleteContent(dir); err != nil {
+	if err := errors.Join(deleteContent(dir), os.RemoveAll(filepath.Join(dir, damagedName)), os.RemoveAll(filepath.Join(dir, incomingName))); err != nil {
 		return err
 	}
 	if err := os.Remove(filepath.Join(dir, markerName)); err != nil {
@@ -217,14 +224,18 @@ func Open(cfg Config) (*Archive, error) {
 	cfg.Log, cfg.flushBytes = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), cmp.Or(cfg.flushBytes, flushBytes)
 	a := &Archive{cfg: cfg, snapshots: map[*Snapshot]bool{}, counted: cfg.uptime()}
 	a.board.init(cfg)
+	a.space.enough = a.counted
+	a.damage.log, a.damage.blocks = cfg.Log, map[summedBlock]bool{}
 	err := claim(cfg.Dir, cfg.Service)
 	if err == nil {
-		err = a.load()
+		if report, _ := os.ReadFile(a.path(damagedName)); len(report) > 0 {
+			a.savedReport = string(report)
+			a.damage.add(a.savedReport)
+		}
+		err = errors.Join(os.RemoveAll(a.path(incomingName)), a.load())
 	}
 	if err != nil {
-		if a.mirror != nil {
-			a.mirror.db.Close()
-		}
+		a.mirror.close()
 		return nil, fmt.Errorf("cannot open the archive in %s: %w", cfg.Dir, err)
 	}
 	a.publish()
@@ -239,6 +250,11 @@ func (a *Archive) deltaPath(no uint64) string {
 
 // createMeta starts an empty archive. The file gets its name only when it is complete.
 func (a *Archive) createMeta() error {
+	st := state{NextFile: 1, NextContent: 1}
+	if contents, _ := os.ReadDir(a.path(dataName)); len(contents) > 0 {
+		a.damage.add(a.path(metaName) + " is missing, so all restore points were deleted")
+		st.LostUntil = a.cfg.Limits.Keep
+	}
 	temporary := filepath.Join(a.path(deltasName), metaName)
 	if err := errors.Join(deleteContent(a.cfg.Dir), os.Mkdir(a.path(dataName), 0o700), os.Mkdir(a.path(deltasName), 0o700)); err != nil {
 		return err
@@ -247,60 +263,88 @@ func (a *Archive) createMeta() error {
 	if err != nil {
 		return err
 	}
-	err = db.Update(func(tx *bolt.Tx) error {
-		for _, name := range [][]byte{bucketInodes, bucketEntries, bucketNames, bucketFiles, bucketPoints, bucketState} {
-			if _, err := tx.CreateBucket(name); err != nil {
-				return err
-			}
-		}
-		return putJSON(tx.Bucket(bucketState), bucketState, state{NextFile: 1, NextContent: 1})
-	})
+	err = db.Update(func(tx *bolt.Tx) error { return createTables(tx, &st, allBuckets...) })
 	if err := errors.Join(err, db.Close()); err != nil {
 		return err
 	}
 	return errors.Join(os.Rename(temporary, a.path(metaName)), syncDir(a.cfg.Dir))
 }
 
+// readMeta opens meta, and reads what the archive keeps in memory.
+func (a *Archive) readMeta() error {
+	m := &mirror{contents: contents(a.path(dataName)), metaPath: a.path(metaName), damage: &a.damage}
+	a.mirror, a.reader, a.expired, a.marks = m, openMirror{m, map[uint64]*os.File{}}, map[uint64]bool{}, map[string]uint64{}
+	a.st, a.files, a.points, a.historyBytes, a.firstPoint, a.written = state{}, nil, nil, 0, 0, false
+	err := guarded(func() (err error) {
+		m.db, err = bolt.Open(m.metaPath, 0o600, &bolt.Options{Timeout: 5 * time.Second, FreelistType: bolt.FreelistMapType})
+		if err != nil && (isDamage(err) || !errors.As(err, new(unix.Errno)) && !errors.Is(err, berrors.ErrTimeout)) {
+			return fmt.Errorf("%w (%w)", errMeta, err)
+		}
+		return err
+	})
+	if err != nil {
+		return a.damage.check(m.metaPath, err)
+	}
+	if err := m.sealMeta(); err != nil {
+		return err
+	}
+	var invalid error
+	decode := func(text []byte, value any) bool {
+		invalid = cmp.Or(invalid, json.Unmarshal(text, value))
+		return invalid == nil
+	}
+	err = cmp.Or(m.scan(bucketState, nil, nil, func(_, v []byte) bool { return decode(v, &a.st) }),
+		m.scan(bucketFiles, nil, nil, func(_, v []byte) bool {
+			var f delta.File
+			ok := decode(v, &f)
+			a.files, a.historyBytes = append(a.files, f), a.historyBytes+f.Bytes
+			return ok
+		}),
+		m.scan(bucketPoints, nil, nil, func(k, v []byte) bool {
+			if len(a.points) == 0 {
+				a.firstPoint = binary.BigEndian.Uint64(k)
+			}
+			var p delta.Point
+			ok := decode(v, &p)
+			a.appendPoint(p)
+			return ok
+		}))
+	if err == nil && invalid != nil {
+		err = a.damage.check(m.metaPath, fmt.Errorf("%w (%w)", errMeta, invalid))
+	}
+	m.legacy.Store(a.st.Legacy)
+	return err
+}
+
+// load succeeds with a damaged meta. The archive then has no restore points, and changes no file until it is repaired.
 func (a *Archive) load() error {
 	if _, err := os.Stat(a.path(metaName)); errors.Is(err, fs.ErrNotExist) {
 		if err := a.createMeta(); err != nil {
 			return err
 		}
 	}
-	db, err := bolt.Open(a.path(metaName), 0o600, &bolt.Options{Timeout: 5 * time.Second, FreelistType: bolt.FreelistMapType})
+	err := a.readMeta()
 	if err != nil {
-		return err
+		a.st, a.files, a.points, a.historyBytes = state{}, nil, nil, 0
 	}
-	a.mirror = &mirror{contents(a.path(dataName)), db}
-	a.reader = openMirror{a.mirror, map[uint64]*os.File{}}
-	a.st, a.files, a.points, a.historyBytes, a.firstPoint, a.written = state{}, nil, nil, 0, 0, false
-	err = db.View(func(tx *bolt.Tx) error {
-		return errors.Join(json.Unmarshal(tx.Bucket(bucketState).Get(bucketState), &a.st),
-			tx.Bucket(bucketFiles).ForEach(func(_, v []byte) error {
-				var f fileInfo
-				err := json.Unmarshal(v, &f)
-				a.files, a.historyBytes = append(a.files, f), a.historyBytes+f.Bytes
-				return err
-			}),
-			tx.Bucket(bucketPoints).ForEach(func(k, v []byte) error {
-				if len(a.points) == 0 {
-					a.firstPoint = binary.BigEndian.Uint64(k)
-				}
-				a.points = append(a.points, delta.Point{})
-				return json.Unmarshal(v, &a.points[len(a.points)-1])
-			}))
-	})
-	if err != nil {
-		return err
-	}
-	a.savedPoints, a.flushed = len(a.points), a.st.Running
+	a.savedPoints, a.flushed, a.board.stale = len(a.points), a.st.Running, true
 	a.pending = newPending(&a.reader, a.st.NextContent)
+	if errors.Is(err, errMeta) {
+		return nil
+	} else if err != nil {
+		return err
+	}
 	if err := a.rollBack(); err != nil {
 		return err
 	}
 	for i := len(a.files) - 1; i >= 0; i-- { // expired after the last commit
 		if _, err := os.Stat(a.deltaPath(a.files[i].No)); errors.Is(err, fs.ErrNotExist) {
-			if err := a.expireThrough(a.files[i].No); err != nil {
+			if _, oldest := os.Stat(a.deltaPath(a.files[0].No)); oldest == nil { // files expire in order
+				err = a.loseThrough(a.files[i].No, err)
+			} else {
+				err = a.expireThrough(a.files[i].No)
+			}
+			if err != nil {
 				return err
 			}
 			break
@@ -319,10 +363,16 @@ func (a *Archive) load() error {
 func (a *Archive) reset(why string) error {
 	a.cfg.Log.Warn("deleting the archive", "why", why)
 	a.closeSnapshots(errors.New("the archive was deleted because "+why), func(*Snapshot) bool { return true })
+	return a.replace(func() error { return nil })
+}
+
+// replace deletes the files of the archive, and loads those that fill provides. mu is held, and no snapshot is open.
+func (a *Archive) replace(fill func() error) error {
 	a.resets++
 	a.reader.closeFiles()
-	a.mirror.db.Close()
-	if err := errors.Join(deleteContent(a.cfg.Dir), a.load()); err != nil {
+	a.mirror.close()
+	a.damage.replaced()
+	if err := errors.Join(deleteContent(a.cfg.Dir), fill(), a.load()); err != nil {
 		a.broken = fmt.Errorf("cannot recreate the archive in %s: %w", a.cfg.Dir, err)
 	}
 	return a.broken
@@ -335,7 +385,8 @@ func (a *Archive) Close() error {
 	a.closeSnapshots(errors.New("the recorder is stopping"), func(*Snapshot) bool { return true })
 	a.st.Clean = true
 	a.reader.closeFiles()
-	return errors.Join(a.flush(), a.mirror.db.Close())
+	a.maintainDamage()
+	return errors.Join(a.flush(), a.mirror.close())
 }
 
 // SetLimits changes the limits.
@@ -343,12 +394,4 @@ func (a *Archive) SetLimits(l Limits) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.cfg.Limits = l
-}
-
-func putJSON(b *bolt.Bucket, key []byte, value any) error {
-	text, err := json.Marshal(value)
-	if err != nil {
-		return err
-	}
-	return b.Put(key, text)
 }

@@ -119,12 +119,14 @@ func TestMaxSizeExpiresEarlyUnlessASnapshotIsOpen(t *testing.T) {
 	}
 	s := w.wantPoint(delta.At(first + 3))
 	w.overwrite(id, 1)
-	w.wantPause("an open snapshot")
+	if st := w.a.Status(); !strings.Contains(st.Tight, "an open snapshot") || st.Expiring < s.Point.File {
+		t.Errorf("while the snapshot is open: %+v", st)
+	}
 	w.verify(s)
 	s.Close()
 	w.overwrite(id, 2)
 	if st := w.a.Status(); len(st.Gaps) > 0 || st.HistoryBytes > 350_000 {
-		t.Errorf("after the pause: %+v", st)
+		t.Errorf("after it was closed: %+v", st)
 	}
 }
 
@@ -136,7 +138,11 @@ func TestBelowMinFreeTheArchiveGivesWay(t *testing.T) {
 		reader, drill := w.wantPoint(delta.At(first)), w.wantPoint(delta.At(first))
 		_, err := drill.Scratch()
 		w.must(err)
-		w.free = 10 << 20
+		w.free = 50<<20 - w.a.historyBytes
+		if shared { // only the mirror frees enough
+			w.free--
+		}
+		w.uptime += delta.Grace
 		w.a.maintain()
 		if drill.Err() == nil || reader.Err() != nil || w.filesIn(deltasName) != 3 {
 			t.Fatalf("the writable snapshot must go first: %v, %v, %d delta files", drill.Err(), reader.Err(), w.filesIn(deltasName))
@@ -188,22 +194,17 @@ func (w *world) scrub() error {
 	return w.session.scrubIfDue()
 }
 
-func TestScrubEndsTheArchiveAtADamagedDelta(t *testing.T) {
+func TestScrubEndsTheArchiveAtADamagedIndex(t *testing.T) {
 	w, id := withFile(t)
 	first := w.overwrite(id, 4)
-	w.flip(w.a.deltaPath(w.a.files[1].No), 5000)
-	s, err := w.snapshot(delta.At(first + 1))
-	w.must(err)
-	n, _ := s.Inode(delta.Root(1).With(id))
-	if _, err := delta.ReadAt(s, n, make([]byte, n.Size), 0); !errors.Is(err, errDamaged) {
-		t.Errorf("a read of the damaged block returned %v", err)
-	}
+	w.must(os.Truncate(w.a.deltaPath(w.a.files[1].No), 5000))
 	w.must(w.scrub())
 	if st := w.a.Status(); st.Damaged == "" {
 		t.Error("no damage is reported")
 	}
 	w.wantMiss(delta.At(first+1), delta.TooEarly)
 	w.wantPoint(delta.At(first + 2))
+	w.uptime += w.cfg.Limits.Keep // until then, another node could supply the lost restore points
 	if w.must(w.scrub()); w.a.Status().Damaged != "" {
 		t.Error("a clean scrub did not end the report")
 	}
@@ -214,6 +215,14 @@ func TestScrubRepairsTheMirror(t *testing.T) {
 	w.overwrite(id, 1)
 	n, _ := w.a.mirror.Inode(delta.Root(1).With(id))
 	w.flip(w.a.mirror.path(n.Content), 70_000)
+	if w.must(w.scrub()); !strings.Contains(w.a.Status().Damaged, "repaired from this node's replica") {
+		t.Fatalf("%+v", w.a.Status())
+	}
+	w.wantPoint(delta.When{})
+
+	w.a.pending.PutSlot(delta.Block{Content: n.Content}, delta.Zeros) // wrong, but with a valid checksum
+	w.must(store{w.a}.SetInode(delta.Root(1).With(id), n))
+	w.must(w.flush())
 	if err := w.scrub(); err != errRestart || !strings.Contains(w.a.Status().Damaged, `"/file"`) {
 		t.Fatalf("%v, %q", err, w.a.Status().Damaged)
 	}

@@ -87,7 +87,8 @@ func (a *Archive) publish() {
 		s := &b.status
 		*s = Status{Phase: s.Phase, Why: s.Why, Pos: a.st.Pos, Ranges: b.ranges, Gaps: b.gaps, Bookmarks: b.bookmarks,
 			MirrorBytes: a.st.MirrorBytes, HistoryBytes: a.historyBytes, MaxBytes: a.space.maxSize, FreeBytes: a.space.free, MinFreeBytes: a.space.minFree,
-			Short: a.space.short, Damaged: a.st.Damaged}
+			Short: a.space.short, Tight: a.space.warning, Expiring: a.space.expiring,
+			Damaged: a.st.Damaged, Suspect: a.st.Damaged != "", NeedsRepair: a.st.LostUntil > a.st.Running}
 		if a.st.Current != 0 && a.st.Started && !a.st.Comparing {
 			s.Current = time.Unix(0, a.st.Current)
 		}
@@ -107,6 +108,7 @@ func (a *Archive) Status() Status {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := b.status
+	a.damage.describe(&s)
 	if s.Phase != Recording {
 		s.For = a.cfg.uptime() - b.since
 	} else {

@@ -2,6 +2,7 @@ package archive
 
 import (
 	"bytes"
+	"errors"
 	"slices"
 	"time"
 
@@ -26,6 +27,7 @@ func (s *session) compare(r *Replica, why string) error {
 	s.enter(Syncing, why)
 	c := &comparison{session: s, touched: map[delta.Ref]bool{}, last: r.Last}
 	s.unlinked, s.observe = map[delta.Ref]bool{}, func(op *replication.Op) { c.touched[delta.Ref{Volume: op.Volume, ID: op.ID}] = true }
+	s.again = map[delta.Ref]bool{}
 	defer func() { s.unlinked, s.observe = nil, nil }()
 	began := a.cfg.now().Unix()
 	err := s.change(func() error {
@@ -66,8 +68,19 @@ func (s *session) compare(r *Replica, why string) error {
 			}
 		}
 	}
-	if err := s.pullThrough(c.last); err != nil {
-		return err
+	for {
+		if err := s.pullThrough(c.last); err != nil {
+			return err
+		}
+		if len(s.again) == 0 {
+			break
+		}
+		for r := range s.again {
+			delete(s.again, r)
+			if err := c.inode(r); err != nil {
+				return err
+			}
+		}
 	}
 	return s.change(func() error { return c.finish(began) })
 }
@@ -82,7 +95,7 @@ func (c *comparison) finish(began int64) (err error) {
 	if st.Rewinding, err = a.rewinding(); err != nil {
 		return err
 	}
-	if c.full {
+	if c.full && (!st.Started || st.Damaged != "") { // otherwise the history is still unverified
 		st.Scrubbed = st.Running
 	}
 	if st.Clock.Second > began+delta.MaxStepBack && st.Clock.Second > a.cfg.now().Unix()+delta.MaxStepBack { // the clock was set back during the gap
@@ -216,7 +229,11 @@ func (c *comparison) setAttributes(r delta.Ref, n delta.Inode) (equal bool, err 
 		n.Content = s.NewContent()
 	default:
 		n.Content, n.Size = old.Content, old.Size
-		if err := delta.Resize(s, &n, size); err != nil {
+		err := delta.Resize(s, &n, size)
+		if errors.Is(err, errDamaged) { // its new last block cannot be read, so the content is copied again
+			n.Content, err = s.NewContent(), nil
+		}
+		if err != nil {
 			return false, err
 		}
 	}
@@ -294,18 +311,19 @@ func (c *comparison) setData(r delta.Ref, from, off int64, data []byte) (done bo
 		return true, err
 	}
 	before, files := c.a.pending.bytes, c.a.st.NextFile
-	if err := delta.Zero(s, n.Content, from, min(off, n.Size)); err != nil {
+	if err := delta.Zero(s, n.Content, from, min(off, max(delta.Blocks(n.Size)*delta.BlockSize, n.Size))); err != nil {
 		return false, err
 	}
 	data = data[:max(min(int64(len(data)), n.Size-off), 0)]
 	if len(data) > 0 {
 		have := make([]byte, delta.Blocks(int64(len(data)))*delta.BlockSize)
 		first := delta.Block{Content: n.Content, No: off / delta.BlockSize}
-		if err := s.Read(first, have); err != nil {
+		err := c.a.readAgainst(first, have, data)
+		if err != nil && !errors.Is(err, errDamaged) {
 			return false, err
 		}
 		for i, block := range slices.Collect(slices.Chunk(padded(data), delta.BlockSize)) {
-			if !bytes.Equal(block, have[i*delta.BlockSize:][:delta.BlockSize]) {
+			if err != nil || !bytes.Equal(block, have[i*delta.BlockSize:][:delta.BlockSize]) {
 				if err := s.SetBlock(delta.Block{Content: n.Content, No: first.No + int64(i)}, block); err != nil {
 					return false, err
 				}

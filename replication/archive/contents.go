@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -45,17 +46,32 @@ func openPlain(path string, flags int) (*os.File, error) {
 	}
 }
 
-func (c contents) Read(first delta.Block, buf []byte) error {
-	f, err := c.open(first.Content)
+// nextData reads the next blocks that are not in a hole, without verifying them. If there are none, first is math.MaxInt64.
+func (c contents) nextData(from delta.Block, buf []byte) (first int64, data []byte, err error) {
+	f, err := c.open(from.Content)
 	if f == nil {
-		clear(buf)
-		return err
+		return math.MaxInt64, nil, err
 	}
 	defer f.Close()
-	return readBlocks(f, first, buf)
+	off, err := f.Seek(from.No*delta.BlockSize, unix.SEEK_DATA)
+	if errors.Is(err, unix.ENXIO) {
+		return math.MaxInt64, nil, nil
+	} else if err != nil {
+		return 0, nil, err
+	}
+	n, err := f.ReadAt(buf, off-off%delta.BlockSize)
+	if err == io.EOF || n >= delta.BlockSize { // the next call reports a bad sector
+		err = nil
+	}
+	return off / delta.BlockSize, padded(buf[:n]), err
 }
 
+// readBlocks reads zeros beyond the end of f, which may be nil.
 func readBlocks(f *os.File, first delta.Block, buf []byte) error {
+	if f == nil {
+		clear(buf)
+		return nil
+	}
 	n, err := f.ReadAt(buf, first.No*delta.BlockSize)
 	clear(buf[n:])
 	if err == io.EOF {
@@ -64,7 +80,7 @@ func readBlocks(f *os.File, first delta.Block, buf []byte) error {
 	return err
 }
 
-func (c contents) Extents(content uint64, within delta.Extent) (out []delta.Extent, err error) {
+func (c contents) dataExtents(content uint64, within delta.Extent) (out []delta.Extent, err error) {
 	f, err := c.open(content)
 	if f == nil {
 		return nil, err

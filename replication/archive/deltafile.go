@@ -19,6 +19,7 @@ import (
 
 // A delta file holds zstd frames of old blocks, a compressed index, and a footer. The footer has the length of the
 // index (8 bytes, little endian), its CRC-32C (4 bytes) and footerMagic. Each frame has its own checksum.
+// The index ends with the checksum of each block, unless an older version has written it.
 const (
 	frameBlocks = 32
 	footerMagic = "HRw1"
@@ -26,7 +27,7 @@ const (
 	maxIndex    = 256 << 20
 )
 
-// errDamaged marks a delta file whose content is invalid, as opposed to one that cannot be read at the moment.
+// errDamaged marks a file whose content is invalid, as opposed to one that cannot be read at the moment.
 var errDamaged = errors.New("the file is damaged")
 
 var (
@@ -61,6 +62,7 @@ type oldEntry struct {
 type oldBlock struct {
 	delta.Block
 	slot delta.Slot // in a file: 1 + its number among the file's blocks
+	sum  uint64     // only before it is written, and if it is known
 }
 
 func (s *section) empty() bool { return len(s.inodes)+len(s.entries)+len(s.blocks) == 0 }
@@ -69,6 +71,7 @@ func (s *section) empty() bool { return len(s.inodes)+len(s.entries)+len(s.block
 type frame struct {
 	file     uint64
 	off, len int64
+	sums     []uint64 // of its blocks; nil in a file of an older version
 }
 
 // index describes a delta file.
@@ -105,13 +108,17 @@ func writeDelta(path string, no, nextContent uint64, sections []section, data fu
 	var raw, out []byte
 	for blocks := range slices.Chunk(stored, frameBlocks) {
 		raw = raw[:0]
+		sums := make([]uint64, len(blocks))
 		for i, b := range blocks {
+			if sums[i] = b.sum; b.sum == 0 {
+				sums[i] = sumOf(data(b.slot))
+			}
 			raw = append(raw, data(b.slot)...)
 			b.slot = delta.Slot(1 + len(x.frames)*frameBlocks + i)
 		}
 		before := len(out)
 		out = compressor().EncodeAll(raw, out)
-		x.frames = append(x.frames, frame{no, size, int64(len(out) - before)})
+		x.frames = append(x.frames, frame{no, size, int64(len(out) - before), sums})
 		size += int64(len(out) - before)
 		if len(out) >= writePiece {
 			if _, err := f.Write(out); err != nil {
@@ -160,6 +167,11 @@ func (x *index) encode(no uint64) []byte {
 			e.int(o.No - last.No)
 			e.int(int64(o.slot - last.slot))
 			last = o
+		}
+	}
+	for _, f := range x.frames {
+		for _, sum := range f.sums {
+			e = binary.BigEndian.AppendUint64(e, sum)
 		}
 	}
 	return e
@@ -211,7 +223,7 @@ func (d *decoder) index(no uint64) *index {
 	x := &index{nextContent: d.uint()}
 	var off int64
 	for range d.count() {
-		f := frame{no, off, d.int()}
+		f := frame{no, off, d.int(), nil}
 		if f.len <= 0 || f.len > 2*frameBlocks*delta.BlockSize {
 			d.err = errEncoding
 		}
@@ -237,10 +249,17 @@ func (d *decoder) index(no uint64) *index {
 			s.blocks[j] = o
 		}
 	}
+	for i := 0; i < len(x.frames) && len(d.b) >= 8; i++ {
+		sums := make([]uint64, min(len(d.b)/8, frameBlocks))
+		for j := range sums {
+			sums[j], d.b = binary.BigEndian.Uint64(d.b), d.b[8:]
+		}
+		x.frames[i].sums = sums
+	}
 	return x
 }
 
-// readFrame reads and verifies the blocks of a frame.
+// readFrame reads and verifies the blocks of a frame. If they have checksums of their own, it also returns those of a damaged frame.
 func readFrame(path string, at frame) ([]byte, error) {
 	f, err := openPlain(path, os.O_RDONLY)
 	if err != nil {
@@ -253,7 +272,10 @@ func readFrame(path string, at frame) ([]byte, error) {
 	}
 	raw, err := decompressor().DecodeAll(packed, make([]byte, 0, frameBlocks*delta.BlockSize))
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w at offset %d (%w)", path, errDamaged, at.off, err)
+		if at.sums == nil {
+			raw = nil
+		}
+		return raw, fmt.Errorf("%s: %w at offset %d (%w)", path, errDamaged, at.off, err)
 	}
 	return raw, nil
 }

@@ -28,6 +28,7 @@ type Replica struct {
 	Unverified    bool   // their content is in doubt, so they will be compared byte for byte
 	UncleanAt     uint64 // the first record after the latest promotion that followed a power failure; 0: none
 	Current       int64  // the journal has everything that was acknowledged before this time, in nanoseconds; 0: unknown
+	Rewinding     bool   // the first tree has a staging directory
 	Assumed       bool   // Current is true only if no records are arriving
 }
 
@@ -95,6 +96,10 @@ func (s *Source) Serve(c net.Conn) {
 func (s *Source) answer(q feedRequest, buf []byte) *feedResponse {
 	a := &feedResponse{}
 	before := s.Replica()
+	if before.Unusable == "" && len(s.Trees) > 0 && q.Kind <= feedRecords {
+		_, st, err := s.Trees[0].Lookup(replication.RootID, replication.RewindDir)
+		defer func() { a.Replica.Rewinding = err == nil && replication.IsStaging(st.Mode, st.UID) }()
+	}
 	var err error
 	switch {
 	case q.Kind == feedHello || before.Unusable != "":

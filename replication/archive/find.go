@@ -68,8 +68,7 @@ func (w *walker) to(p delta.Place) (sections []section, ok bool) {
 		}
 		if w.index == nil {
 			var err error
-			if w.index, err = readIndex(w.a.deltaPath(w.at.File), w.at.File); err != nil {
-				w.a.damaged(w.at.File, err)
+			if w.index, err = w.a.index(w.at.File); err != nil {
 				return nil, false
 			}
 		}

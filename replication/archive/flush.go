@@ -1,12 +1,11 @@
 package archive
 
 import (
-	"encoding/binary"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
-	"slices"
 
 	bolt "go.etcd.io/bbolt"
 
@@ -22,6 +21,9 @@ func (p pause) Unwrap() error { return p.error }
 //
 // The delta file is durable before the mirror changes, so the next start can roll back a flush that meta does not know.
 func (a *Archive) flush() error {
+	if err := a.damage.frozen(); err != nil {
+		return err
+	}
 	if !a.written && !a.pending.empty() {
 		if err := a.makeSpace(a.pending.bytes); err != nil {
 			return err
@@ -49,6 +51,7 @@ func (a *Archive) write() error {
 			return err
 		}
 		f := &a.files[len(a.files)-1]
+		f.Volumes = max(f.Volumes, a.st.MirrorBytes)
 		for _, content := range a.pending.freed {
 			size := a.mirror.allocated(content)
 			f.Freed, f.Bytes = append(f.Freed, content), f.Bytes+size
@@ -87,9 +90,12 @@ func (a *Archive) writePending() error {
 		return err
 	}
 	size = delta.Blocks(size) * delta.BlockSize
-	a.files, a.historyBytes = append(a.files, fileInfo{No: no, Bytes: size, Ended: a.st.Running}), a.historyBytes+size
+	a.files, a.historyBytes = append(a.files, delta.File{No: no, Bytes: size, Ended: a.st.Running, Volumes: a.st.MirrorBytes}), a.historyBytes+size
 	a.st.NextFile++
 	a.written = true
+	for _, sum := range a.pending.lost {
+		a.damage.addBlock(summedBlock{File: no, Sum: sum}, fmt.Errorf("%s: %w", a.deltaPath(no), errDamaged))
+	}
 	a.view.Lock()
 	defer a.view.Unlock()
 	for s := range a.snapshots {
@@ -106,31 +112,26 @@ func (a *Archive) commit() error {
 	if len(a.files) > 0 {
 		firstFile = a.files[0].No
 	}
-	err := a.mirror.db.Update(func(tx *bolt.Tx) error {
-		files, points := tx.Bucket(bucketFiles), tx.Bucket(bucketPoints)
-		errs := []error{putNamespace(tx, a.pending.Layer), deleteBefore(files, firstFile), deleteBefore(points, a.firstPoint), putJSON(tx.Bucket(bucketState), bucketState, &a.st)}
-		if a.written {
-			f := a.files[len(a.files)-1]
-			errs = append(errs, putJSON(files, number(f.No), f))
+	files, points := batch{}, batch{}
+	if a.written {
+		f := a.files[len(a.files)-1]
+		files.addJSON(number(f.No), f)
+	}
+	for i := a.savedPoints; i < len(a.points); i++ {
+		points.addJSON(number(a.firstPoint+uint64(i)), &a.points[i])
+	}
+	err := a.mirror.update(func(tx *bolt.Tx) error {
+		storeFrom := func(bucket []byte, b batch, first uint64) error {
+			t := table{tx.Bucket(bucket)}
+			return cmp.Or(b.deleteRange(t, 0, first), b.store(t))
 		}
-		for i := a.savedPoints; i < len(a.points); i++ {
-			errs = append(errs, putJSON(points, number(a.firstPoint+uint64(i)), &a.points[i]))
-		}
-		return errors.Join(errs...)
+		return cmp.Or(putNamespace(tx, a.pending.Layer), a.putSums(table{tx.Bucket(bucketSums)}), putState(tx, &a.st),
+			storeFrom(bucketFiles, files, firstFile), storeFrom(bucketRepairs, batch{}, firstFile), storeFrom(bucketPoints, points, a.firstPoint))
 	})
 	if err == nil {
-		a.savedPoints = len(a.points)
+		a.savedPoints, a.expired = len(a.points), map[uint64]bool{}
 	}
 	return err
-}
-
-func deleteBefore(b *bolt.Bucket, first uint64) error {
-	var expired batch
-	c := b.Cursor()
-	for k, _ := c.First(); k != nil && binary.BigEndian.Uint64(k) < first; k, _ = c.Next() {
-		expired.add(slices.Clone(k), nil)
-	}
-	return expired.store(b)
 }
 
 // rollBack undoes the writes to the mirror of a flush that was not committed.
@@ -141,6 +142,7 @@ func (a *Archive) rollBack() error {
 		return nil
 	}
 	for i := 0; err == nil && i < len(x.frames); i++ {
+		x.frames[i].sums = nil // a block that was damaged in the mirror returns there
 		_, err = readFrame(a.deltaPath(no), x.frames[i])
 	}
 	if err == nil {

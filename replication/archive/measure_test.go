@@ -34,7 +34,7 @@ func busyIndex(r *rand.Rand, log *int64) *index {
 		var s section
 		for _, b := range slices.SortedFunc(maps.Keys(changed), compareBlocks) {
 			slot++
-			s.blocks = append(s.blocks, oldBlock{b, slot})
+			s.blocks = append(s.blocks, oldBlock{b, slot, 0})
 		}
 		x.sections = append(x.sections, s)
 	}

@@ -1,11 +1,11 @@
 package archive
 
 import (
-	"bytes"
 	"encoding/binary"
 	"fmt"
 	"os"
 	"slices"
+	"sync/atomic"
 
 	bolt "go.etcd.io/bbolt"
 
@@ -18,15 +18,78 @@ var (
 	bucketInodes  = []byte("inodes")  // inode: attributes
 	bucketEntries = []byte("entries") // directory, cookie, name: file id
 	bucketNames   = []byte("names")   // inode, directory's id, name: nothing
-	bucketFiles   = []byte("files")   // number of a delta file: fileInfo
+	bucketFiles   = []byte("files")   // number of a delta file: delta.File
 	bucketPoints  = []byte("points")  // serial number: delta.Point
 	bucketState   = []byte("state")   // "state": state
+	bucketSums    = []byte("sums")    // content, number of a chunk: checksums of its blocks
+	bucketRepairs = []byte("repairs") // number of a delta file, checksum: a block that is damaged there
+
+	allBuckets = [][]byte{bucketInodes, bucketEntries, bucketNames, bucketFiles, bucketPoints, bucketState, bucketSums, bucketRepairs}
 )
+
+// createTables replaces tables with empty ones, and stores the state. bucketState must be among them.
+func createTables(tx *bolt.Tx, st *state, names ...[]byte) error {
+	for _, name := range names {
+		tx.DeleteBucket(name) // it need not exist
+		b, err := tx.CreateBucket(name)
+		if err == nil {
+			err = table{b}.put(record{})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return putState(tx, st)
+}
+
+func putState(tx *bolt.Tx, st *state) error {
+	b := batch{}
+	b.addJSON(bucketState, st)
+	return b.store(table{tx.Bucket(bucketState)})
+}
 
 // mirror is the state at the last flush. Inodes and entries are in bbolt, and blocks are in content files.
 type mirror struct {
 	contents
-	db *bolt.DB
+	db       *bolt.DB // nil if it is too damaged to be opened
+	metaPath string
+	damage   *damage
+	legacy   atomic.Pointer[legacyRange]
+}
+
+func (m *mirror) view(read func(*bolt.Tx) error) error {
+	if m.db == nil {
+		return errMeta
+	}
+	return m.damage.check(m.metaPath, guarded(func() error { return m.db.View(read) }))
+}
+
+func (m *mirror) update(write func(*bolt.Tx) error) error {
+	if err := m.damage.frozen(); err != nil {
+		return err
+	}
+	return m.damage.check(m.metaPath, guarded(func() error { return m.db.Update(write) }))
+}
+
+func (m *mirror) close() error {
+	switch {
+	case m == nil || m.db == nil:
+	case m.damage.frozen() != nil: // a panic may have left bbolt locked
+		go m.db.Close()
+	default:
+		return m.db.Close()
+	}
+	return nil
+}
+
+// get returns nil if the key does not exist.
+func (m *mirror) get(bucket, key []byte) (value []byte, err error) {
+	err = m.view(func(tx *bolt.Tx) error {
+		r, err := table{tx.Bucket(bucket)}.get(key)
+		value = slices.Clone(r.value)
+		return err
+	})
+	return value, err
 }
 
 const refKeyLen = 9
@@ -52,34 +115,28 @@ func fileID(b []byte) replication.FileID {
 	return replication.FileID(binary.BigEndian.Uint64(b))
 }
 
-func (m *mirror) Inode(r delta.Ref) (n *delta.Inode, err error) {
-	err = m.db.View(func(tx *bolt.Tx) error {
-		if b := tx.Bucket(bucketInodes).Get(refKey(r)); b != nil {
-			d := decoder{b: b}
-			if n = d.inode(); d.err != nil {
-				return fmt.Errorf("cannot read file id %x from %s: %w", uint64(r.ID), m.db.Path(), d.err)
-			}
-		}
-		return nil
-	})
-	return n, err
+func (m *mirror) Inode(r delta.Ref) (*delta.Inode, error) {
+	b, err := m.get(bucketInodes, refKey(r))
+	if b == nil {
+		return nil, err
+	}
+	d := decoder{b: b}
+	n := d.inode()
+	if d.err != nil {
+		return nil, m.damage.check(m.metaPath, fmt.Errorf("%w (file id %x: %w)", errMeta, uint64(r.ID), d.err))
+	}
+	return n, nil
 }
 
-func (m *mirror) Entry(n delta.Name) (id replication.FileID, err error) {
-	err = m.db.View(func(tx *bolt.Tx) error {
-		id = fileID(tx.Bucket(bucketEntries).Get(entryKey(n)))
-		return nil
-	})
-	return id, err
+func (m *mirror) Entry(n delta.Name) (replication.FileID, error) {
+	b, err := m.get(bucketEntries, entryKey(n))
+	return fileID(b), err
 }
 
 // scan calls fn for the keys with a prefix, from a key on, until fn returns false.
 func (m *mirror) scan(bucket, prefix, from []byte, fn func(key, value []byte) bool) error {
-	return m.db.View(func(tx *bolt.Tx) error {
-		c := tx.Bucket(bucket).Cursor()
-		for k, v := c.Seek(from); k != nil && bytes.HasPrefix(k, prefix) && fn(k, v); k, v = c.Next() {
-		}
-		return nil
+	return m.view(func(tx *bolt.Tx) error {
+		return table{tx.Bucket(bucket)}.scan(prefix, from, func(r record) bool { return fn(r.key, r.value) })
 	})
 }
 
@@ -110,7 +167,7 @@ func (m *mirror) refs(after delta.Ref, limit int) (out []delta.Ref, err error) {
 
 // putNamespace stores the inodes and entries of a layer.
 func putNamespace(tx *bolt.Tx, l *delta.Layer) error {
-	var inodes, entries, names batch
+	inodes, entries, names := batch{}, batch{}, batch{}
 	for r, n := range l.Inodes() {
 		var e encoder
 		if n != nil {
@@ -118,10 +175,14 @@ func putNamespace(tx *bolt.Tx, l *delta.Layer) error {
 		}
 		inodes.add(refKey(r), e)
 	}
-	stored := tx.Bucket(bucketEntries)
+	stored := table{tx.Bucket(bucketEntries)}
 	for n, id := range l.Entries {
 		key := entryKey(n)
-		old := fileID(stored.Get(key))
+		r, err := stored.get(key)
+		if err != nil {
+			return err
+		}
+		old := fileID(r.value)
 		if old == id {
 			continue
 		}
@@ -135,34 +196,13 @@ func putNamespace(tx *bolt.Tx, l *delta.Layer) error {
 		entries.add(key, number(uint64(id)))
 		names.add(nameKey(n, id), []byte{})
 	}
-	if err := inodes.store(tx.Bucket(bucketInodes)); err != nil {
+	if err := inodes.store(table{tx.Bucket(bucketInodes)}); err != nil {
 		return err
 	}
 	if err := entries.store(stored); err != nil {
 		return err
 	}
-	return names.store(tx.Bucket(bucketNames))
-}
-
-// batch sorts changes before it stores them. bbolt splits pages only at the commit, so unsorted inserts take quadratic time.
-type batch [][2][]byte
-
-// add deletes the key if value is nil.
-func (b *batch) add(key, value []byte) { *b = append(*b, [2][]byte{key, value}) }
-
-func (b batch) store(bucket *bolt.Bucket) (err error) {
-	slices.SortFunc(b, func(x, y [2][]byte) int { return bytes.Compare(x[0], y[0]) })
-	for _, kv := range b {
-		if kv[1] == nil {
-			err = bucket.Delete(kv[0])
-		} else {
-			err = bucket.Put(kv[0], kv[1])
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return names.store(table{tx.Bucket(bucketNames)})
 }
 
 // openMirror is the mirror as the recorder reads it. It keeps files open from one flush to the next, because opening one costs
@@ -174,19 +214,23 @@ type openMirror struct {
 
 const maxOpenFiles = 64
 
-func (r *openMirror) Read(first delta.Block, buf []byte) (err error) {
+func (r *openMirror) Read(first delta.Block, buf []byte) error {
+	_, err := r.read(first, buf)
+	return err
+}
+
+func (r *openMirror) read(first delta.Block, buf []byte) (sums []uint64, err error) {
 	f := r.files[first.Content]
 	if f == nil {
-		if f, err = r.open(first.Content); f == nil {
-			clear(buf)
-			return err
+		if f, err = r.open(first.Content); err != nil {
+			return nil, err
 		}
 		if len(r.files) == maxOpenFiles {
 			r.closeFiles()
 		}
 		r.files[first.Content] = f
 	}
-	return readBlocks(f, first, buf)
+	return r.readVerified(f, first, buf)
 }
 
 // closeFiles must be called before a content is deleted, or its disk space would not be freed.

@@ -2,6 +2,7 @@ package archive
 
 import (
 	"bytes"
+	"errors"
 	"sync"
 
 	"github.com/hanode/hanode/replication"
@@ -14,6 +15,7 @@ type pending struct {
 	data     [][]byte // by slot, from 1
 	sections []section
 	freed    []uint64 // contents that no inode uses anymore
+	lost     []uint64 // checksums of old blocks that were damaged
 	bytes    int64    // estimated memory
 
 	// The keys that the last section already has, and the first content that was created in it.
@@ -169,14 +171,22 @@ func (s store) SetBlock(b delta.Block, data []byte) error {
 	default:
 		old := spareBlocks.Get().(*[delta.BlockSize]byte)
 		defer spareBlocks.Put(old)
-		if err := p.Read(b, old[:]); err != nil || bytes.Equal(old[:], data) {
-			return err
-		}
-		if !changed {
-			slot = p.keep(old[:])
+		var sum uint64
+		if changed {
+			if err := p.Read(b, old[:]); err != nil || bytes.Equal(old[:], data) {
+				return err
+			}
+		} else {
+			sums, err := s.a.reader.read(b, old[:])
+			if errors.Is(err, errDamaged) { // the delta file gets a placeholder with the right checksum, for a later repair
+				old[0], p.lost = 1, append(p.lost, sums[0])
+			} else if err != nil || bytes.Equal(old[:], data) {
+				return err
+			}
+			slot, sum = p.keep(old[:]), sums[0]
 		}
 		p.blocks[b] = true
-		p.last().blocks = append(p.last().blocks, oldBlock{b, slot})
+		p.last().blocks = append(p.last().blocks, oldBlock{b, slot, sum})
 	}
 	p.PutSlot(b, p.keep(data))
 	p.bytes += valueBytes / 2

@@ -81,6 +81,7 @@ type session struct {
 	why     string
 
 	unlinked map[delta.Ref]bool    // during a comparison
+	again    map[delta.Ref]bool    // files that it has to copy again, because an operation changed a part of a damaged block
 	observe  func(*replication.Op) // is told about each applied operation; may be nil
 	pulled   time.Duration         // uptime of the last pull
 	read     int64                 // bytes read from the trees since then
@@ -121,6 +122,9 @@ func (s *session) position() uint64 {
 // call makes a request, and fails if the response does not describe a consistent state of this session's journal.
 func (s *session) call(q feedRequest) (*feedResponse, error) {
 	r, err := s.feed(q)
+	if err == nil && r.Replica.Unusable == "" {
+		s.a.space.watchReplica(s.a.cfg.uptime(), r.Replica.Last)
+	}
 	switch {
 	case err != nil:
 		return nil, err
@@ -133,6 +137,8 @@ func (s *session) call(q feedRequest) (*feedResponse, error) {
 		return nil, errors.New(r.Replica.Unusable)
 	case q.Kind != feedHello && r.Replica.Lineage != s.lineage:
 		return nil, errRestart
+	case r.Replica.Rewinding && s.a.space.tight.Load():
+		return nil, errors.New("the recorder leaves the free disk space to a rewind")
 	case r.Err != "":
 		return nil, readError{errors.New("cannot read the replica: " + r.Err)}
 	}
@@ -162,6 +168,9 @@ func (s *session) change(f func() error) error {
 		if sleep(s.ctx, redialGap, nil); s.ctx.Err() != nil {
 			return err
 		}
+		if _, err := s.call(feedRequest{Kind: feedHello}); err != nil { // shows whether the service writes; it has no Data
+			return err
+		}
 		if err := s.skipDeleted(); err != nil {
 			return err
 		}
@@ -173,10 +182,13 @@ func (a *Archive) ready() error {
 	if a.broken != nil {
 		return a.broken
 	}
+	if err := a.damage.frozen(); err != nil {
+		return err
+	}
 	if a.written || a.pending.bytes >= a.cfg.flushBytes {
 		return a.flush()
 	}
-	if sp := &a.space; sp.needs > 0 || sp.free-a.pending.bytes <= sp.minFree || a.historyBytes > sp.maxSize {
+	if sp := &a.space; sp.needs > 0 || sp.free-a.pending.bytes <= sp.minFree {
 		if err := a.makeSpace(0); err != nil || a.shortfall(a.pending.bytes) == 0 {
 			return err // only a flush deletes restore points for the pending writes, which may yet outgrow the disk
 		}
@@ -275,7 +287,13 @@ func (a *Archive) expireReplaced(volumes []string) error {
 // addPoint makes the present state a restore point. mu is held.
 func (a *Archive) addPoint(p delta.Point) {
 	a.pending.cut(a.st.NextContent)
-	a.points, a.board.stale = append(a.points, p), true
+	a.appendPoint(p)
+}
+
+func (a *Archive) appendPoint(p delta.Point) {
+	if a.points, a.board.stale = append(a.points, p), true; p.Bookmark != "" {
+		a.marks[p.Bookmark] = p.File
+	}
 }
 
 // editLast returns the newest restore point, which is saved again with the next commit. There must be one.
@@ -386,7 +404,11 @@ func (s *session) apply(op *replication.Op) (err error) {
 	stamp := delta.Stamp(op)
 	if st.Comparing {
 		st.Clock, _, _, _ = st.Clock.Next(stamp)
-		return delta.Redo(store{a}, op, func(r delta.Ref) { s.unlinked[r] = true })
+		err := delta.Redo(store{a}, op, func(r delta.Ref) { s.unlinked[r] = true })
+		if errors.Is(err, errDamaged) {
+			s.again[delta.Ref{Volume: op.Volume, ID: op.ID}], err = true, nil
+		}
+		return err
 	}
 	staging := op.Parent == replication.RootID && op.Name == replication.RewindDir || op.NewParent == replication.RootID && op.NewName == replication.RewindDir
 	p, whole := a.head()

@@ -26,11 +26,10 @@ var _ delta.Store = (*Scratch)(nil)
 
 // Scratch makes a writable layer. The snapshot is then the first to be closed when disk space runs out.
 func (s *Snapshot) Scratch() (*Scratch, error) {
-	f, err := os.CreateTemp(s.a.path(dataName), "scratch")
+	f, err := s.a.scratchFile()
 	if err != nil {
-		return nil, fmt.Errorf("cannot create scratch space: %w", err)
+		return nil, err
 	}
-	os.Remove(f.Name())
 	s.a.mu.Lock()
 	defer s.a.mu.Unlock()
 	if s.err != nil {
@@ -44,6 +43,16 @@ func (s *Snapshot) Scratch() (*Scratch, error) {
 		return err
 	})
 	return w, nil
+}
+
+// scratchFile creates a file without a name.
+func (a *Archive) scratchFile() (*os.File, error) {
+	f, err := os.CreateTemp(a.path(dataName), "scratch")
+	if err != nil {
+		return nil, fmt.Errorf("cannot create scratch space: %w", err)
+	}
+	os.Remove(f.Name())
+	return f, nil
 }
 
 // Available returns the bytes that are free above min_free.

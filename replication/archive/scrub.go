@@ -2,6 +2,7 @@ package archive
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,7 +13,7 @@ import (
 	"github.com/hanode/hanode/replication/delta"
 )
 
-// scrub verifies the mirror against the trees, and reads all delta files. Recording continues meanwhile.
+// scrub verifies the mirror against the trees, and everything against its checksums. Recording continues meanwhile.
 //
 // It reads a value from a tree, records up to the last operation that the value can contain, and compares unless one of those operations touched it.
 type scrub struct {
@@ -28,8 +29,8 @@ var errDiffers = errors.New("the mirror differed from the replica")
 func (s *session) scrubIfDue() error {
 	a := s.a
 	a.mu.Lock()
-	due := a.cfg.Limits.Scrub > 0 && a.st.Running-a.st.Scrubbed >= a.cfg.Limits.Scrub
-	volumes, files := len(a.st.Volumes), slices.Clone(a.files)
+	due := a.scrubDue()
+	volumes, m := len(a.st.Volumes), a.mirror
 	a.mu.Unlock()
 	if !due {
 		return nil
@@ -37,7 +38,10 @@ func (s *session) scrubIfDue() error {
 	c := &scrub{session: s}
 	s.observe = c.note
 	defer func() { s.observe = nil }()
-	damage, err := c.deltas(files)
+	var found uint64
+	var survey bool // it follows a finding, so it cannot end the report
+	a.damage.with(func() { found, survey = a.damage.found, a.damage.scrub })
+	err := c.checksums(m)
 	for i := 0; i < volumes && err == nil; i++ {
 		err = c.volume(uint8(i + 1))
 	}
@@ -45,55 +49,130 @@ func (s *session) scrubIfDue() error {
 	defer a.mu.Unlock()
 	defer a.publish()
 	switch {
+	case s.resets != a.resets:
+		return errRestart
 	case errors.Is(err, errDiffers):
 		a.cfg.Log.Error("the archive is damaged", "err", err)
 		a.st.Damaged, a.st.Full = err.Error()+", so earlier restore points of that file may be wrong", true
 		a.interrupt(errDiffers.Error())
 		return errRestart
 	case err == nil:
-		a.st.Scrubbed, a.st.Damaged = a.st.Running, damage
+		a.st.Scrubbed, a.st.Damaged = a.st.Running, ""
+		d := &a.damage
+		d.with(func() {
+			if !survey && d.found == found && len(d.blocks) == 0 && a.st.LostUntil <= a.st.Running {
+				d.report, d.outcome = "", ""
+			}
+			d.scrub = false
+		})
 	}
 	return err
 }
 
-func (c *scrub) deltas(files []fileInfo) (damage string, err error) {
-	for _, f := range slices.Backward(files) {
-		x, bad := readIndex(c.a.deltaPath(f.No), f.No)
-		for i := 0; bad == nil && i < len(x.frames); i++ {
-			_, bad = readFrame(c.a.deltaPath(f.No), x.frames[i])
-			c.read += x.frames[i].len
-			if err := c.pace(); err != nil {
-				return "", err
-			}
-		}
-		if bad != nil {
-			return c.a.damaged(f.No, bad), nil
-		}
-		if err := c.pace(); err != nil {
-			return "", err
-		}
-	}
-	return "", nil
+// scrubDue requires mu.
+func (a *Archive) scrubDue() (due bool) {
+	since, every, d := a.st.Running-a.st.Scrubbed, a.cfg.Limits.Scrub, &a.damage
+	d.with(func() {
+		repaired := d.report != "" && len(d.blocks) == 0 && a.st.LostUntil <= a.st.Running
+		due = d.scrub || d.overflow && len(d.blocks) == 0 || repaired && since >= recheckAfter
+		d.overflow = d.overflow && len(d.blocks) > 0
+	})
+	return due || every > 0 && since >= every || a.st.Legacy != nil
 }
 
-// damaged ends the archive at a delta file that cannot be read, and returns what it reports. It ignores a file that has expired.
-func (a *Archive) damaged(no uint64, cause error) string {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	defer a.publish()
-	if len(a.files) == 0 || a.files[0].No > no {
-		return ""
+// checksums reads everything in the archive. The reads report damaged blocks, and the scrub continues past them.
+func (c *scrub) checksums(m *mirror) error {
+	a := c.a
+	paced := func(bytes int64) error {
+		c.read += bytes
+		return c.pace()
 	}
-	a.cfg.Log.Error("the archive is damaged", "err", cause)
-	a.st.Damaged = cause.Error()
-	if (errors.Is(cause, errDamaged) || errors.Is(cause, fs.ErrNotExist)) && !(a.written && no == a.st.NextFile-1) {
-		a.st.Damaged += ", so the restore points before it were deleted"
-		a.closeSnapshots(cause, func(s *Snapshot) bool { return s.Point.File <= no })
-		if err := a.expireThrough(no); err != nil {
-			a.cfg.Log.Warn("cannot delete restore points", "err", err)
+	if err := m.verifyMeta(c.pace); err != nil {
+		return err
+	}
+	var files []delta.File
+	for at, done := (delta.Block{}), false; !done; {
+		var read int64
+		err := c.change(func() (err error) {
+			if a.st.Legacy != nil {
+				read, err = a.sumLegacy()
+			} else if read, err = a.verifyContents(&at); read == 0 {
+				done, files = true, slices.Clone(a.files)
+			}
+			return err
+		})
+		if err := cmp.Or(err, paced(read)); err != nil {
+			return err
 		}
 	}
-	return a.st.Damaged
+	for _, f := range slices.Backward(files) {
+		x, err := a.index(f.No)
+		if err == nil {
+			err = m.verifyFrames(a.deltaPath(f.No), x, paced)
+		}
+		if errors.Is(err, errExpired) || isDamage(err) { // the older files are gone too
+			break
+		}
+		if err := cmp.Or(err, c.pace()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// verifyContents reads the next blocks of the live and deleted files, and advances at. mu is held.
+func (a *Archive) verifyContents(at *delta.Block) (read int64, err error) {
+	page, err := a.mirror.page(at)
+	buf := make([]byte, len(page)*delta.BlockSize)
+	a.reader.closeFiles() // an open file would hide that it was deleted
+	for len(page) > 0 && err == nil {
+		first, n := page[0].Block, 1
+		for n < len(page) && page[n].Block == (delta.Block{Content: first.Content, No: first.No + int64(n)}) {
+			n++
+		}
+		if page = page[n:]; !a.expired[first.Content] {
+			if err = a.mirror.Read(first, buf[:n*delta.BlockSize]); errors.Is(err, errDamaged) {
+				err = nil
+			}
+		}
+	}
+	return int64(len(buf)), err
+}
+
+func (m *mirror) verifyMeta(pace func() error) error {
+	for _, bucket := range allBuckets {
+		for from := []byte{}; from != nil; {
+			var next []byte
+			count := 0
+			err := m.scan(bucket, nil, from, func(key, _ []byte) bool {
+				if count++; count == feedPage {
+					next = slices.Clone(key)
+				}
+				return next == nil
+			})
+			if err := cmp.Or(err, pace()); err != nil {
+				return err
+			}
+			from = next
+		}
+	}
+	return nil
+}
+
+func (m *mirror) verifyFrames(path string, x *index, pace func(bytes int64) error) error {
+	for _, f := range x.frames {
+		raw, err := readFrame(path, f)
+		if err != nil && (!isDamage(err) || errors.Is(err, fs.ErrNotExist)) { // the file may have expired
+			return err
+		}
+		for i := range max(len(f.sums), 1) {
+			m.oldBlock(path, f, raw, i)
+		}
+		if err := pace(f.len); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (c *scrub) note(op *replication.Op) {
@@ -197,7 +276,10 @@ func (c *scrub) data(r delta.Ref, from, size int64) (next int64, err error) {
 		for _, e := range append(extents, delta.Extent{From: first, To: end}) {
 			for no := e.From; no < e.To && err == nil; no += feedChunk / delta.BlockSize {
 				have := buf[:min((e.To-no)*delta.BlockSize, feedChunk)]
-				err = c.a.pending.Read(delta.Block{Content: n.Content, No: no}, have)
+				err = c.a.readAgainst(delta.Block{Content: n.Content, No: no}, have, data)
+				if errors.Is(err, errDamaged) { // it waits for a repair from another node
+					return true, nil
+				}
 				for at := no; len(have) > 0 && err == nil; at, have = at+1, have[delta.BlockSize:] {
 					block := have[:delta.BlockSize]
 					equal := at < first && delta.IsZero(block) || at >= first && bytes.Equal(block, data[(at-first)*delta.BlockSize:][:delta.BlockSize])

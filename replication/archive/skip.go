@@ -61,18 +61,21 @@ func (p *pending) bytesFrom(content uint64, first int64) (sum int64) {
 }
 
 // canDiscard reports whether nothing depends on the pending writes, and nothing reads meta. mu is held.
-func (a *Archive) canDiscard() bool { return a.broken == nil && !a.written && len(a.snapshots) == 0 }
+func (a *Archive) canDiscard() bool {
+	return a.broken == nil && a.damage.frozen() == nil && !a.written && len(a.snapshots) == 0
+}
 
 // discard returns to the last commit, as a restart after a crash does, and begins a gap there. mu is held.
 func (a *Archive) discard(why string) error {
 	a.cfg.Log.Warn("skipping writes", "why", why)
 	was := a.st
-	a.mirror.db.Close()
+	a.mirror.close()
 	if err := a.load(); err != nil {
 		a.broken = fmt.Errorf("cannot reopen the archive in %s: %w", a.cfg.Dir, err)
 		return a.broken
 	}
 	a.st.Full, a.st.Damaged, a.st.Running, a.board.stale = a.st.Full || was.Full, was.Damaged, was.Running, true
+	a.st.LostUntil = was.LostUntil
 	a.interrupt(why)
 	a.publish()
 	return errRestart

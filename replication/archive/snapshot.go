@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication"
@@ -17,8 +18,10 @@ import (
 type Snapshot struct {
 	Point delta.Found
 
-	a    *Archive
-	done chan struct{}
+	a       *Archive
+	mirror  *mirror
+	failure atomic.Pointer[error]
+	done    chan struct{}
 
 	// With the archive's view held.
 	layer   *delta.Layer
@@ -36,6 +39,7 @@ const cachedFrames = 64
 
 type cachedFrame struct {
 	no   int
+	path string
 	data []byte
 }
 
@@ -83,7 +87,7 @@ func (a *Archive) WaitFor(ctx context.Context, pos cluster.Position) error {
 }
 
 func (a *Archive) newSnapshot(f delta.Found) *Snapshot {
-	s := &Snapshot{Point: f, a: a, next: f.File, done: make(chan struct{})}
+	s := &Snapshot{Point: f, a: a, mirror: a.mirror, next: f.File, done: make(chan struct{})}
 	s.layer = delta.NewLayer(a.mirror, s.load)
 	return s
 }
@@ -96,7 +100,7 @@ func (a *Archive) Open(ctx context.Context, w delta.When) (*Snapshot, error) {
 	s := a.newSnapshot(f)
 	if err == nil {
 		a.register(s)
-		if f.File == a.st.NextFile && f.Section > 0 {
+		if f.Section > 0 && (f.File == a.st.NextFile || a.written && f.File == a.st.NextFile-1) { // it needs changes that the mirror lacks
 			err = a.flush()
 		}
 	}
@@ -129,9 +133,8 @@ func (s *Snapshot) loadIndexes(ctx context.Context) error {
 			return err
 		}
 		for no := from; no < end; no++ {
-			x, err := readIndex(a.deltaPath(no), no)
+			x, err := a.index(no)
 			if err != nil {
-				a.damaged(no, err)
 				return err
 			}
 			a.view.Lock()
@@ -153,6 +156,7 @@ func (s *Snapshot) add(x *index) {
 		sections = sections[min(s.Point.Section, len(sections)):]
 	}
 	base, used := delta.Slot(len(s.frames)*frameBlocks), false
+	frames := make([]frame, len(x.frames)) // only those in use, whose checksums take memory
 	for _, sec := range sections {
 		for _, o := range sec.inodes {
 			if !s.layer.HasInode(o.Ref) {
@@ -173,39 +177,42 @@ func (s *Snapshot) add(x *index) {
 				continue
 			}
 			if o.slot != delta.Zeros {
+				frames[(o.slot-1)/frameBlocks] = x.frames[(o.slot-1)/frameBlocks]
 				o.slot, used = o.slot+base, true
 			}
 			s.layer.PutSlot(o.Block, o.slot)
 		}
 	}
 	if used {
-		s.frames = append(s.frames, x.frames...)
+		s.frames = append(s.frames, frames...)
 	}
 	s.next++
 }
 
 func (s *Snapshot) load(slot delta.Slot, buf []byte) error {
-	no, at := int(slot-1)/frameBlocks, int(slot-1)%frameBlocks*delta.BlockSize
+	no, at := int(slot-1)/frameBlocks, int(slot-1)%frameBlocks
+	f := s.frames[no]
 	s.caching.Lock()
 	c := s.cache[no%cachedFrames]
 	s.caching.Unlock()
-	if c.data == nil || c.no != no {
-		f := s.frames[no]
-		data, err := readFrame(s.a.deltaPath(f.file), f)
-		if err != nil {
+	if c.path == "" || c.no != no {
+		path := s.a.deltaPath(f.file)
+		data, err := readFrame(path, f)
+		if err != nil && !isDamage(err) {
 			s.a.cfg.Log.Error("cannot read a restore point", "err", err)
 			return err
 		}
-		c = cachedFrame{no, data}
+		c = cachedFrame{no, path, data}
 		s.caching.Lock()
 		s.cache[no%cachedFrames] = c
 		s.caching.Unlock()
 	}
-	if at+delta.BlockSize > len(c.data) {
-		return errDamaged
+	block, err := s.mirror.oldBlock(c.path, f, c.data, at)
+	for i := 0; err != nil && i < len(f.sums); i++ { // so that one repair covers the frame
+		s.mirror.oldBlock(c.path, f, c.data, i)
 	}
-	copy(buf, c.data[at:])
-	return nil
+	copy(buf, block)
+	return err
 }
 
 func (s *Snapshot) writable() bool { return s.scratch != nil }
@@ -257,15 +264,36 @@ func (s *Snapshot) Err() error {
 	return s.err
 }
 
-// viewed runs a read while no flush can add to the snapshot.
-func viewed[T any](s *Snapshot, read func() (T, error)) (none T, err error) {
-	s.a.view.RLock()
-	defer s.a.view.RUnlock()
-	if s.err != nil {
-		return none, s.err
+// Failure returns the error of the first read that failed while the snapshot was open.
+func (s *Snapshot) Failure() error {
+	if err := s.failure.Load(); err != nil {
+		return *err
 	}
-	return read()
+	return nil
 }
+
+// viewed runs a read while no flush can add to the snapshot. It repeats the read after a repair.
+func viewed[T any](s *Snapshot, read func() (T, error)) (out T, err error) {
+	for attempt := 1; ; attempt++ {
+		s.a.view.RLock()
+		closed := s.err
+		if closed == nil {
+			out, err = read()
+		}
+		s.a.view.RUnlock()
+		if closed != nil || err == nil {
+			return out, closed
+		}
+		if !errors.Is(err, errDamaged) || attempt == maxRepairs || !s.a.awaitRepair() {
+			failure := err
+			s.failure.CompareAndSwap(nil, &failure)
+			return out, err
+		}
+	}
+}
+
+// maxRepairs limits the repairs for one read, in case the disk loses them again.
+const maxRepairs = 8
 
 func (s *Snapshot) Inode(r delta.Ref) (*delta.Inode, error) {
 	return viewed(s, func() (*delta.Inode, error) { return s.layer.Inode(r) })

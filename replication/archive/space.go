@@ -7,11 +7,14 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/internal/base/human"
+	"github.com/hanode/hanode/replication/delta"
 )
 
 // space is what the archive knows about its disk space.
@@ -23,6 +26,27 @@ type space struct {
 	// After the mirror was deleted, recording resumes when this much is free above minFree, or at the latest at retry.
 	needs int64
 	retry time.Duration
+
+	enough   time.Duration // uptime at which minFree was last free
+	warning  string        // see Status.Tight
+	expiring uint64
+
+	// These are used without the archive's mu.
+	tight               atomic.Bool   // a rewind may need all free space
+	last                atomic.Uint64 // the replica's last record
+	idleFrom, idleUntil atomic.Int64  // uptimes between which the feed has shown no new record
+}
+
+func (sp *space) watchReplica(now time.Duration, last uint64) {
+	if sp.last.Swap(last) != last {
+		sp.idleFrom.Store(int64(now))
+	}
+	sp.idleUntil.Store(int64(now))
+}
+
+// writing reports whether the service may have written since the free space fell below minFree.
+func (sp *space) writing(now time.Duration) bool {
+	return time.Duration(sp.idleFrom.Load()) >= sp.enough || now-time.Duration(sp.idleUntil.Load()) > 5*pollIdle
 }
 
 const (
@@ -79,9 +103,17 @@ func (a *Archive) maintain() {
 		return
 	}
 	a.makeSpace(0)
-	if a.cfg.Limits.Shared && a.space.free < a.space.minFree && len(a.files) == 0 && a.st.MirrorBytes > 0 && a.space.retry <= a.counted {
+	if a.space.free < a.space.minFree {
+		select {
+		case a.board.wake <- struct{}{}: // to see whether the service writes
+		default:
+		}
+	}
+	if a.retention(0).Decide().DropMirror && len(a.files) == 0 && a.space.retry <= a.counted {
 		a.dropMirror()
 	}
+	a.forecast()
+	a.maintainDamage()
 	since := a.st.Running - a.flushed
 	if since >= commitEvery || since >= flushEvery && (!a.pending.empty() || a.savedPoints < len(a.points)) {
 		a.flush()
@@ -90,13 +122,100 @@ func (a *Archive) maintain() {
 
 // dropMirror is the last resort for a volume on the same file system.
 func (a *Archive) dropMirror() {
-	if free, _, err := a.cfg.space(); err != nil || free >= a.space.minFree {
+	if free, _, err := a.cfg.space(); err != nil || free >= a.space.minFree/2 {
 		return
 	}
 	needs := a.st.MirrorBytes + a.st.MirrorBytes/4
-	if a.reset(fmt.Sprintf("less than min_free (%s) was free, and a volume is on the same file system", human.Bytes(a.space.minFree))) == nil {
+	if a.reset(fmt.Sprintf("less than half of min_free (%s) was free, and a volume is on the same file system", human.Bytes(a.space.minFree))) == nil {
 		a.space.needs, a.space.retry = needs, a.counted+mirrorRetry
 	}
+}
+
+// oldestBookmark returns the bookmark that needs the most history. mu is held.
+func (a *Archive) oldestBookmark() (name string, file uint64) {
+	file = delta.NoFile
+	for n, f := range a.marks {
+		if len(a.points) == 0 || f < a.points[0].File {
+			delete(a.marks, n)
+		} else if (f < file || f == file && n < name) && !slices.Contains(a.cfg.Limits.Routine, n) {
+			name, file = n, f
+		}
+	}
+	return name, file
+}
+
+// retention describes the archive before it writes need bytes. mu is held.
+func (a *Archive) retention(need int64) delta.Retention {
+	sp, limits := &a.space, &a.cfg.Limits
+	r := delta.Retention{Files: a.files, History: a.historyBytes, Mirror: a.st.MirrorBytes, Now: a.st.Running, Keep: limits.Keep,
+		Point: delta.NoFile, Open: delta.NoFile, MaxSize: sp.maxSize, DefaultSize: limits.MaxSize == 0,
+		Free: sp.free, MinFree: sp.minFree, Need: need, LowFor: a.counted - sp.enough, Shared: limits.Shared, Writing: sp.writing(a.counted)}
+	if a.written { // an incomplete flush needs its file
+		r.Files = r.Files[:len(r.Files)-1]
+	}
+	if len(a.points) > 0 {
+		r.Point = a.points[0].File
+	}
+	_, r.Bookmark = a.oldestBookmark()
+	for s := range a.snapshots {
+		r.Open = min(r.Open, s.Point.File)
+	}
+	return r
+}
+
+// keptFor says what keeps the oldest restore point. mu is held.
+func (a *Archive) keptFor(cause delta.Cause) string {
+	switch cause {
+	case delta.ForSnapshot:
+		return "; the oldest restore point is kept for an open snapshot"
+	case delta.ForBookmark:
+		name, _ := a.oldestBookmark()
+		return "; the bookmark " + name + " is kept until it is older than keep"
+	case delta.ForMassChange:
+		return "; the state before a large deletion or rewrite is kept for now, and hanode rewind open keeps it longer"
+	case delta.ForGrace:
+		return "; the oldest restore points are deleted if this lasts for a minute"
+	}
+	return ""
+}
+
+// Outgrown says why an archive could not keep the state before a rewrite of all data, or returns "".
+// available is the disk space that its history can take above min_free.
+func (l Limits) Outgrown(volumes, available int64) string {
+	switch {
+	case l.Keep == 0 || volumes == 0:
+	case volumes > available:
+		return fmt.Sprintf("the volumes (%s) are larger than the disk space for history (%s), so a rewrite of all data would stop the recording",
+			human.Bytes(volumes), human.Bytes(max(available, 0)))
+	case l.MaxSize > 0 && volumes > l.MaxSize:
+		return fmt.Sprintf("the volumes (%s) are larger than max_size (%s), so a slow deletion or rewrite of all data could not be undone",
+			human.Bytes(volumes), human.Bytes(l.MaxSize))
+	}
+	return ""
+}
+
+// forecast notes what may soon cost restore points. mu is held.
+func (a *Archive) forecast() {
+	sp, r := &a.space, a.retention(a.pending.bytes)
+	available := r.History + r.Free - r.MinFree
+	limit, kept := min(r.MaxSize, available), r.Decide()
+	switch sp.warning = a.cfg.Limits.Outgrown(r.Mirror, available); {
+	case len(r.Files) == 0 || r.Keep == 0:
+	case r.History > r.MaxSize:
+		sp.warning = fmt.Sprintf("the history (%s) exceeds max_size (%s)%s", human.Bytes(r.History), human.Bytes(r.MaxSize), a.keptFor(kept.Kept))
+	case sp.short == "" && limit > 0 && r.History > limit/5*4 && r.Now-r.Files[0].Ended < r.Keep/5*4:
+		sp.warning = fmt.Sprintf("the history has used more than 80%% of its %s before keep has passed", human.Bytes(limit))
+	}
+	sp.expiring, r.Open = 0, delta.NoFile
+	if n := r.Decide().Delete; n > kept.Delete {
+		sp.expiring = r.Files[n-1].No
+	}
+	// A patch and the growth of the files can each be as large as the data was, and the archive would record both.
+	largest := r.Mirror
+	for i := range r.Files {
+		largest = max(largest, r.Files[i].Volumes)
+	}
+	sp.tight.Store(r.Shared && r.Free-r.MinFree < 2*largest+a.cfg.flushBytes)
 }
 
 // makeSpace deletes the delta files that are too old, or that are in the way of writing need bytes. It returns a pause if that is not enough. mu is held.
@@ -114,34 +233,30 @@ func (a *Archive) makeSpace(need int64) error {
 	if sp.free = free; free < sp.minFree && a.closeSnapshots(lowError(), (*Snapshot).writable) {
 		return pause{lowError()} // their scratch space may be enough
 	}
-	before, fits := len(a.files), a.shortfall(need) == 0
-	for len(a.files) > 0 && !(a.written && len(a.files) == 1) {
-		f := a.files[0]
-		due := len(a.points) == 0 || a.points[0].File > f.No || a.st.Running-f.Ended >= a.cfg.Limits.Keep
-		low, over := sp.free < sp.minFree || fits && sp.free-need < sp.minFree, a.historyBytes > sp.maxSize
-		if !due && !low && !over {
-			break
-		}
-		needsIt := func(s *Snapshot) bool { return s.Point.File <= f.No }
-		if sp.free < sp.minFree {
-			a.closeSnapshots(lowError(), needsIt)
-		} else if a.anySnapshot(needsIt) {
-			break
-		}
-		if err := a.expireThrough(f.No); err != nil {
+	if free >= sp.minFree {
+		sp.enough = a.counted
+	}
+	v := a.retention(need).Decide()
+	if v.Delete > 0 {
+		last, before := a.files[v.Delete-1].No, a.historyBytes
+		a.closeSnapshots(lowError(), func(s *Snapshot) bool { return s.Point.File <= last })
+		if err := a.expireThrough(last); err != nil {
 			return pause{err}
 		}
-		if !due {
-			sp.short, sp.shortUntil = fmt.Sprintf("the archive has reached max_size (%s)", human.Bytes(sp.maxSize)), a.counted+shortLasts
-			if !over && sp.free < sp.minFree {
-				sp.short = fmt.Sprintf("the free space in %s has fallen to min_free (%s)", a.cfg.Dir, human.Bytes(sp.minFree))
-			} else if !over {
-				sp.short = fmt.Sprintf("recording %s would have taken the free space in %s below min_free (%s)", human.Bytes(need), a.cfg.Dir, human.Bytes(sp.minFree))
-			}
-		}
-		sp.free += f.Bytes // a file system may report the space only later
+		sp.free += before - a.historyBytes // a file system may report the space only later
 	}
-	if len(a.files) < before && free-need < sp.minFree {
+	if v.Early != 0 {
+		sp.shortUntil = a.counted + shortLasts
+	}
+	switch v.Early {
+	case delta.OverMaxSize:
+		sp.short = fmt.Sprintf("the archive has reached max_size (%s)", human.Bytes(sp.maxSize))
+	case delta.BelowMinFree:
+		sp.short = fmt.Sprintf("the free space in %s has fallen to min_free (%s)", a.cfg.Dir, human.Bytes(sp.minFree))
+	case delta.ForRecording:
+		sp.short = fmt.Sprintf("recording %s would have taken the free space in %s below min_free (%s)", human.Bytes(need), a.cfg.Dir, human.Bytes(sp.minFree))
+	}
+	if v.Delete > 0 && free-need < sp.minFree {
 		syncDir(a.path(deltasName)) // ext4 reports freed space only after a commit of its journal
 	}
 	if a.counted >= sp.shortUntil {
@@ -150,30 +265,19 @@ func (a *Archive) makeSpace(need int64) error {
 	if a.counted >= sp.retry {
 		sp.needs = 0
 	}
-	if missing := a.shortfall(need); missing > 0 && need > sp.needs {
-		return pause{fmt.Errorf("%s needs %s more free space to stay above min_free (%s) after recording the next %s", a.cfg.Dir, human.Bytes(human.RoundUp(missing)), human.Bytes(sp.minFree), human.Bytes(need))}
+	if v.Missing > 0 && need > sp.needs {
+		return pause{fmt.Errorf("%s needs %s more free space to stay above min_free (%s) after recording the next %s%s",
+			a.cfg.Dir, human.Bytes(human.RoundUp(v.Missing)), human.Bytes(sp.minFree), human.Bytes(need), a.keptFor(v.Kept))}
 	}
 	if missing := sp.minFree + max(need, sp.needs) - sp.free; missing > 0 {
-		return pause{fmt.Errorf("%s needs %s more free space to stay above min_free (%s)", a.cfg.Dir, human.Bytes(human.RoundUp(missing)), human.Bytes(sp.minFree))}
+		return pause{fmt.Errorf("%s needs %s more free space to stay above min_free (%s)%s", a.cfg.Dir, human.Bytes(human.RoundUp(missing)), human.Bytes(sp.minFree), a.keptFor(v.Kept))}
 	}
 	sp.needs, sp.retry = 0, 0
-	if a.historyBytes > sp.maxSize && len(a.snapshots) > 0 {
-		return pause{fmt.Errorf("the archive has reached max_size (%s), and an open snapshot needs its oldest restore point", human.Bytes(sp.maxSize))}
-	}
 	return nil
 }
 
-// shortfall returns how much space is missing to write need bytes, even if all delta files that no snapshot needs are deleted. mu is held.
-func (a *Archive) shortfall(need int64) int64 {
-	missing := a.space.minFree + need - a.space.free
-	for _, f := range a.files {
-		if missing <= 0 || a.anySnapshot(func(s *Snapshot) bool { return s.Point.File <= f.No }) {
-			break
-		}
-		missing -= f.Bytes
-	}
-	return max(missing, 0)
-}
+// shortfall returns how much space is missing to write need bytes, even if all delta files that may make way are deleted. mu is held.
+func (a *Archive) shortfall(need int64) int64 { return a.retention(need).Decide().Missing }
 
 // expireThrough deletes the delta files up to a number, and the restore points that need them. meta follows with the next commit.
 func (a *Archive) expireThrough(no uint64) error {
@@ -195,6 +299,7 @@ func (a *Archive) expireThrough(no uint64) error {
 		}
 		a.reader.closeFiles()
 		for _, content := range f.Freed {
+			a.expired[content] = true
 			if err := a.mirror.remove(content); err != nil {
 				return err
 			}
@@ -211,8 +316,9 @@ func (s *Snapshot) Spare() (int64, error) {
 	defer a.mu.Unlock()
 	free, total, err := a.cfg.space()
 	_, minFree := a.cfg.Limits.Effective(total)
+	_, bookmark := a.oldestBookmark()
 	for _, f := range a.files {
-		if f.No < s.Point.File {
+		if f.No < min(s.Point.File, bookmark) {
 			free += f.Bytes
 		}
 	}

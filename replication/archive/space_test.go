@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -81,4 +82,64 @@ func TestANewVolumeDoesNotInheritTheRestorePointsOfARemovedOne(t *testing.T) {
 			w.wantMiss(delta.At(before), delta.TooEarly)
 		}
 	}
+}
+
+func TestTheStateBeforeAMassDeletionOutlastsMaxSize(t *testing.T) {
+	w, id := withFile(t)
+	w.a.SetLimits(Limits{Keep: 24 * time.Hour, MaxSize: 50_000, MinFree: 1})
+	if w.a.maintain(); !strings.Contains(w.a.Status().Tight, "larger than max_size") {
+		t.Errorf("no warning in advance: %+v", w.a.Status())
+	}
+	w.tick(2 * time.Second)
+	w.do(replication.Op{Kind: replication.Unlink, ID: id, Parent: root, Name: "file"})
+	w.must(errors.Join(w.follow(), w.flush()))
+	w.uptime += 12 * time.Hour
+	w.a.maintain()
+	w.wantPoint(delta.At(w.now.Unix()))
+}
+
+func TestABookmarkOutlastsMaxSizeUnlessABackupSetIt(t *testing.T) {
+	w, id := withFile(t)
+	w.cfg.Limits.MaxSize, w.cfg.Limits.Routine = 250_000, []string{"backup-tape"}
+	for _, name := range []string{"backup-tape", "good"} {
+		w.do(*replication.BookmarkOf(name, w.now.UnixNano()))
+		w.overwrite(id, 1)
+	}
+	w.whileClosed(func() {})
+	w.overwrite(id, 5)
+	w.wantMiss(delta.When{Bookmark: "backup-tape"}, delta.NoBookmark)
+	w.wantPoint(delta.When{Bookmark: "good"})
+}
+
+func TestADiskThatIsFullForSecondsCostsHistoryOnlyIfTheServiceNeedsTheSpace(t *testing.T) {
+	w, id := withFile(t)
+	w.a.SetLimits(Limits{Keep: time.Hour, MinFree: 200_000, Shared: true})
+	first := w.overwrite(id, 4)
+	look := func() {
+		w.tick(time.Second)
+		w.session.call(feedRequest{Kind: feedHello})
+		w.a.maintain()
+	}
+	look()
+	w.free = 0
+	for range 20 {
+		look()
+	}
+	w.wantPoint(delta.At(first)).Close()
+	w.write(id, 0, 1)
+	look()
+	w.wantMiss(delta.At(first), delta.TooEarly)
+}
+
+func TestTheRecorderLeavesScarceSpaceToARewind(t *testing.T) {
+	w, _ := withFile(t)
+	w.a.SetLimits(Limits{Keep: time.Hour, MinFree: 1, Shared: true})
+	w.free = 150_000
+	w.a.maintain()
+	dir := w.create(root, replication.RewindDir, replication.StagingMode)
+	if err := w.follow(); err == nil {
+		t.Error("it recorded the rewind")
+	}
+	w.do(replication.Op{Kind: replication.Rmdir, ID: dir, Parent: root, Name: replication.RewindDir})
+	w.must(w.follow())
 }

@@ -37,8 +37,15 @@ type Status struct {
 
 	MirrorBytes, HistoryBytes, MaxBytes, FreeBytes, MinFreeBytes int64
 
-	Short   string // why restore points expire early
-	Damaged string // what the scrub or a read has found
+	Short string // why restore points expire early
+	Tight string // why they soon may
+	// Expiring is the last delta file that only open snapshots keep, or 0. Their restore points up to it are deleted when they close.
+	Expiring uint64
+
+	Damaged     string // what the scrub or a read has found, and what became of it
+	Findings    uint64 // grows when more damage is found
+	NeedsRepair bool
+	Suspect     bool // the mirror differed from the replica although its checksums were right
 }
 
 // Lag returns how far the archive is behind the service. ok is false if that is unknown.

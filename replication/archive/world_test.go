@@ -3,6 +3,7 @@ package archive
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
@@ -60,7 +61,7 @@ func newWorld(t *testing.T, seed uint64, dir string) *world {
 	w.turn()
 	w.do(replication.Op{Kind: replication.SetAttr, ID: replication.RootID, Valid: replication.ValidMtime, Off: w.now.UnixNano()})
 	w.open()
-	t.Cleanup(func() { w.a.mirror.db.Close(); w.tree.Close() })
+	t.Cleanup(func() { w.a.mirror.close(); w.tree.Close() })
 	return w
 }
 
@@ -260,6 +261,12 @@ func (w *world) describeTree() string {
 }
 
 func (w *world) describeState(s delta.State) string {
+	text, err := readState(s)
+	w.must(err)
+	return text
+}
+
+func readState(s delta.State) (string, error) {
 	var lines []string
 	var visit func(path string, r delta.Ref) error
 	visit = func(path string, r delta.Ref) error {
@@ -268,23 +275,27 @@ func (w *world) describeState(s delta.State) string {
 			return fmt.Errorf("%s has no inode: %v", path, err)
 		}
 		names, err := s.Names(r)
-		w.must(err)
+		if err != nil {
+			return err
+		}
 		var data []byte
 		if n.Type() == delta.TypeRegular {
 			data = make([]byte, delta.Blocks(n.Size)*delta.BlockSize)
 			extents, err := s.Extents(n.Content, delta.Extent{To: delta.Blocks(n.Size)})
-			w.must(err)
 			for _, e := range extents {
-				w.must(s.Read(delta.Block{Content: n.Content, No: e.From}, data[e.From*delta.BlockSize:e.To*delta.BlockSize]))
+				err = errors.Join(err, s.Read(delta.Block{Content: n.Content, No: e.From}, data[e.From*delta.BlockSize:e.To*delta.BlockSize]))
+			}
+			if err != nil {
+				return err
 			}
 			data = data[:n.Size]
 		}
 		lines = append(lines, describe(path, r.ID, n, len(names), data))
 		return delta.Each(s, r, func(e delta.Entry) error { return visit(path+"/"+e.Name, r.With(e.ID)) })
 	}
-	w.must(visit("", delta.Root(1)))
+	err := visit("", delta.Root(1))
 	slices.Sort(lines)
-	return strings.Join(lines, "\n")
+	return strings.Join(lines, "\n"), err
 }
 
 func (w *world) create(parent replication.FileID, name string, mode uint32) replication.FileID {

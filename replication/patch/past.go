@@ -81,15 +81,15 @@ type Estimate struct {
 	Removed   int64   `json:"removed"`   // files that were created since then
 	Bytes     int64   `json:"bytes"`     // of content to write
 	Space     []int64 `json:"space"`     // bytes that each volume needs until the rewind has finished
-	History   int64   `json:"history"`   // bytes that an archive must keep so that the rewind can be undone
 }
 
 // inodeSpace is what an inode is counted for, in the patch and in a directory.
 const inodeSpace = 4096
 
-// Plan estimates a rewind without reading any content. The service may be running.
+// Plan estimates a rewind, and reads all that it needs from the archive. Damage therefore shows while the service still runs.
 func Plan(ctx context.Context, trees []*tree.Tree, past []Past) (Estimate, error) {
 	e := Estimate{Space: make([]int64, len(trees))}
+	buf := make([]byte, writeSize)
 	for i, t := range trees {
 		if err := checkNameFree(t); err != nil {
 			return e, err
@@ -104,6 +104,9 @@ func Plan(ctx context.Context, trees []*tree.Tree, past []Past) (Estimate, error
 				return e, err
 			}
 			ranges, err := p.ranges(past[i])
+			if err == nil {
+				err = p.verify(ctx, past[i], ranges, buf)
+			}
 			if err != nil {
 				return e, err
 			}
@@ -120,10 +123,8 @@ func (e *Estimate) add(volume int, p *pair, ranges []Range) {
 	}
 	e.Bytes += n
 	e.Space[0] += inodeSpace
-	e.History += inodeSpace + p.displaced(n)
 	if p.kept() {
 		e.Space[0] += n
-		e.History += n // the patch is archived too
 		e.Space[volume] += p.growth(n)
 		if p.want.Type != unix.S_IFDIR && (n > 0 || p.Whole && p.want.Type == unix.S_IFREG || !sameAttributes(&p.want, &p.have)) {
 			e.Changed++
@@ -144,14 +145,15 @@ func (p *pair) growth(written int64) int64 {
 	return max(0, min(written, p.want.Stat.Size-min(p.have.Stat.Size, p.have.Stat.Blocks*512)))
 }
 
-// displaced bounds how much of a file's present content is lost if so many bytes are written to it.
-func (p *pair) displaced(written int64) int64 {
-	if !p.exists || p.have.Type != unix.S_IFREG {
-		return 0
+// verify reads what staging will read of an inode.
+func (p *pair) verify(ctx context.Context, past Past, ranges []Range, buf []byte) (err error) {
+	if p.wanted && p.want.Type == unix.S_IFDIR {
+		_, err = past.Entries(p.ID)
 	}
-	all := min(p.have.Stat.Size, p.have.Stat.Blocks*512)
-	if p.Whole || !p.kept() {
-		return all
+	for _, r := range ranges {
+		for off, end := r.Off, r.Off+r.Len; off < end && err == nil; off += int64(len(buf)) {
+			err = errors.Join(past.ReadAt(p.ID, buf[:min(int64(len(buf)), end-off)], off), ctx.Err())
+		}
 	}
-	return min(all, written+max(0, p.have.Stat.Size-p.want.Stat.Size))
+	return err
 }

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/tree"
 )
@@ -69,6 +70,17 @@ func Next(found State, mayStage, unreported bool) Step {
 		return ReportAborted
 	}
 	return Serve
+}
+
+// Preparation is what a promotion does before it stages a patch (R3).
+type Preparation struct {
+	Bookmark bool // set the bookmark that undoes the rewind, and wait until the archive has it on disk
+	Compare  bool // find the differences with Compare, because the archive may be behind the replica
+}
+
+// Prepare skips the bookmark only if the request in the log has waived the undo.
+func Prepare(r cluster.PendingRewind) Preparation {
+	return Preparation{Bookmark: !r.NoUndo, Compare: r.NoUndo}
 }
 
 // staging returns the staging directory of a volume, or 0. taken: something else has its name.

@@ -259,14 +259,3 @@ func TestAnEarlierPatchIsFinishedBeforeTheNextIsStaged(t *testing.T) {
 		t.Errorf("reported %+v", next.reports)
 	}
 }
-
-func TestThePlanCountsWhatTheUndoNeeds(t *testing.T) {
-	large, small := shrunk(t, mountDisk(t, "128m"), 3)
-	empty := newReplica(t, mountDisk(t, "128m"), nil)
-	defer empty.close()
-	for name, x := range map[string][2]*replica{"the file is truncated": {small, large}, "the file is removed": {empty, large}, "the patch has the file": {large, small}} {
-		if e, err := Plan(t.Context(), x[1].trees, pastOf(x[0], x[1])); err != nil || e.History < 3<<20 || e.History > 4<<20 {
-			t.Errorf("%s: %+v, %v", name, e, err)
-		}
-	}
-}

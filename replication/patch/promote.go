@@ -14,7 +14,7 @@ type Promotion struct {
 	Volumes []Volume
 	Pending cluster.PendingRewind // what the log says; the zero value if it has no rewind without a result
 
-	// Open sets the bookmark that undoes the rewind, and opens the restore point of each volume, with its differences from that bookmark.
+	// Open opens the restore point of each volume, with its differences from the present state. See Prepare.
 	// It is nil unless this is the attempt of the pending rewind.
 	Open func(context.Context) (past []Past, done func(), err error)
 	// Report returns when the log has the result, or is not waiting for it.

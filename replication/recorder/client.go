@@ -144,7 +144,7 @@ func (c Client) Mount(ctx context.Context, r MountRequest) (*Mount, error) {
 // Done is closed when the snapshot has been closed, for example to free disk space. Its mounts then fail every request.
 func (m *Mount) Done() <-chan struct{} { return m.done }
 
-// Err says why the snapshot was closed before Close was called. It is nil while the snapshot is mounted.
+// Err says why the snapshot was closed before Close was called, or which read has failed. It is nil while the snapshot is mounted.
 func (m *Mount) Err() error {
 	select {
 	case <-m.done:

@@ -96,7 +96,7 @@ func Serve(control io.Reader, log *slog.Logger) error {
 	if err := configs.Decode(&cfg); err != nil {
 		return fmt.Errorf("cannot read the recorder's configuration: %w", err)
 	}
-	a, err := archive.Open(archive.Config{Dir: cfg.Dir, Service: cfg.Service, Boot: cfg.Boot, Limits: cfg.Limits, Log: log})
+	a, err := archive.Open(archive.Config{Dir: cfg.Dir, Service: cfg.Service, Boot: cfg.Boot, Limits: cfg.Limits, Log: log, RepairWait: repairWait})
 	if err != nil {
 		return err
 	}
@@ -147,6 +147,9 @@ type caller struct {
 	ctx      context.Context // ends when the client hangs up
 	snapshot *archive.Snapshot
 	mounted  *mounted
+
+	requests  <-chan request
+	responses *gob.Encoder
 }
 
 func (p *process) serve(conn net.Conn) {
@@ -169,7 +172,8 @@ func (p *process) serve(conn net.Conn) {
 			}
 		}
 	}()
-	c, enc := &caller{process: p, ctx: ctx}, gob.NewEncoder(conn)
+	enc := gob.NewEncoder(conn)
+	c := &caller{process: p, ctx: ctx, requests: requests, responses: enc}
 	for c.mounted == nil && ctx.Err() == nil {
 		select {
 		case q := <-requests:
@@ -196,6 +200,9 @@ func (p *process) serve(conn net.Conn) {
 			if m.Until.IsZero() {
 				m.close()
 			}
+		}
+		if err := m.snapshot.Failure(); err != nil { // the program that got this error may have ignored it
+			last.Err = err.Error()
 		}
 		enc.Encode(last) // the client may be gone
 	}
@@ -235,6 +242,10 @@ func (c *caller) answer(q request, a *response) (err error) {
 		if c.snapshot, err = c.archive.Open(c.ctx, q.When); err == nil {
 			a.Point = c.snapshot.Point
 		}
+	case kindRepair:
+		err = c.repair(q.Nodes)
+	case kindFetch:
+		a.Data, err = c.fetch(q.Data)
 	case kindInode:
 		a.Inode, err = s.Inode(q.Ref)
 	case kindEntry:

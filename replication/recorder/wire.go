@@ -25,6 +25,8 @@ const (
 	kindFind
 	kindRestore
 	kindOpen
+	kindRepair
+	kindFetch
 
 	// These read the snapshot that the connection has opened.
 	kindInode
@@ -47,6 +49,10 @@ type request struct {
 	To     string
 	Limit  int
 
+	Nodes []string // from which to repair
+	Data  []byte   // from the recorder of another node
+	Err   string   // why there is none
+
 	Ref    delta.Ref
 	Name   string
 	After  uint64
@@ -58,6 +64,7 @@ type response struct {
 	Err     string
 	Miss    *delta.Miss
 	Refused bool
+	RelayTo string // the node to which a repair sends Data
 
 	Status   Status
 	Point    delta.Found

@@ -20,7 +20,7 @@ import (
 	"github.com/hanode/hanode/replication/volume"
 )
 
-// OrderPlanRewind estimates a rewind to the cluster.Position in its arguments. The answer is a patch.Estimate.
+// OrderPlanRewind estimates the cluster.PendingRewind in its arguments. The answer is a patch.Estimate.
 const OrderPlanRewind = "plan-rewind"
 
 // promotion is the part of a promotion between the stream's and that of the mounts, in which a rewind takes place.
@@ -152,12 +152,12 @@ const recorderWait = 30 * time.Second
 // snapshotWait is how long opening and comparing a restore point count as progress. They read the indexes of all later points, and report none.
 const snapshotWait = 10 * time.Minute
 
-// openRestorePoint opens the restore point of a rewind, and sets the bookmark that undoes it.
+// openRestorePoint opens the restore point of a rewind, and sets the bookmark that undoes it unless that was waived.
 func (w *works) openRestorePoint(ctx context.Context, r cluster.PendingRewind) (past []patch.Past, done func(), err error) {
 	if w.start.Memory != nil {
 		return nil, nil, errors.New("the service has memory regions, which have no restore points")
 	}
-	rec := recorder.Client{Socket: w.start.Recorder}
+	rec, how := recorder.Client{Socket: w.start.Recorder}, patch.Prepare(r)
 	progress := func() uint64 {
 		ask, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
@@ -166,7 +166,7 @@ func (w *works) openRestorePoint(ctx context.Context, r cluster.PendingRewind) (
 		return st.Pos.Seq
 	}
 	quiet, cancel := UntilStalled(ctx, recorderWait, progress)
-	err = w.awaitQuiet(quiet, rec)
+	err = w.awaitQuiet(quiet, rec, how.Bookmark)
 	if cancel(); err != nil {
 		return nil, nil, err
 	}
@@ -178,8 +178,11 @@ func (w *works) openRestorePoint(ctx context.Context, r cluster.PendingRewind) (
 	}
 	marked, cancel := UntilStalled(ctx, recorderWait, progress)
 	defer cancel()
-	if err = w.setUndoBookmark(marked, rec, r.Number); err == nil {
-		past, err = w.pastOf(snap)
+	if how.Bookmark {
+		err = w.setUndoBookmark(marked, rec, r.Number)
+	}
+	if err == nil {
+		past, err = w.pastOf(ctx, snap, how, func() { w.promotion.steps.Add(1) })
 	}
 	if err != nil {
 		snap.Close()
@@ -188,14 +191,15 @@ func (w *works) openRestorePoint(ctx context.Context, r cluster.PendingRewind) (
 	return past, snap.Close, nil
 }
 
-// awaitQuiet waits until the promotion has deleted the files that were open without a name, and the recorder reads from this process.
-func (w *works) awaitQuiet(ctx context.Context, rec recorder.Client) error {
+// awaitQuiet waits until the promotion has deleted the files that were open without a name. With recording, it also
+// waits until the recorder reads from this process.
+func (w *works) awaitQuiet(ctx context.Context, rec recorder.Client, recording bool) error {
 	for {
 		st, err := rec.Status(ctx)
 		if err != nil {
 			return fmt.Errorf("cannot use the archive on %s: %w", w.start.Name, err)
 		}
-		if st.Phase == archive.Recording && !slices.ContainsFunc(w.trees, func(t *tree.Tree) bool { return len(t.InLimbo()) > 0 }) {
+		if (!recording || st.Phase == archive.Recording) && !slices.ContainsFunc(w.trees, func(t *tree.Tree) bool { return len(t.InLimbo()) > 0 }) {
 			return nil
 		}
 		select {
@@ -216,12 +220,15 @@ func (w *works) setUndoBookmark(ctx context.Context, rec recorder.Client, number
 		err = rec.WaitFor(ctx, mark.Pos)
 	}
 	if err != nil {
-		return fmt.Errorf("the archive on %s has not recorded the present state, so the rewind could not be undone: %w", w.start.Name, err)
+		return fmt.Errorf("the archive on %s has not recorded the present state, so the rewind could not be undone (--no-undo waives that): %w", w.start.Name, err)
 	}
 	return nil
 }
 
-func (w *works) pastOf(snap *recorder.Snapshot) ([]patch.Past, error) {
+func (w *works) pastOf(ctx context.Context, snap *recorder.Snapshot, how patch.Preparation, progress func()) ([]patch.Past, error) {
+	if how.Compare {
+		return patch.Compare(ctx, snap, w.trees, progress)
+	}
 	diff, err := snap.Diff()
 	if err != nil {
 		return nil, fmt.Errorf("cannot compare the restore point with the present state: %w", err)
@@ -230,16 +237,16 @@ func (w *works) pastOf(snap *recorder.Snapshot) ([]patch.Past, error) {
 }
 
 func (w *works) planRewind(ctx context.Context, o Order) (json.RawMessage, error) {
-	var to cluster.Position
-	if err := json.Unmarshal(o.Args, &to); err != nil {
+	var r cluster.PendingRewind
+	if err := json.Unmarshal(o.Args, &r); err != nil {
 		return nil, err
 	}
-	snap, err := recorder.Client{Socket: w.start.Recorder}.Open(ctx, delta.AtPosition(to))
+	snap, err := recorder.Client{Socket: w.start.Recorder}.Open(ctx, delta.AtPosition(r.To))
 	if err != nil {
 		return nil, err
 	}
 	defer snap.Close()
-	past, err := w.pastOf(snap)
+	past, err := w.pastOf(ctx, snap, patch.Prepare(r), func() {})
 	if err != nil {
 		return nil, err
 	}

@@ -25,7 +25,7 @@ import (
 func (n *testNode) rewindTo(pos cluster.Position) cluster.RewindResult {
 	n.bed.Helper()
 	next := n.bed.facts.Epoch + 1
-	n.bed.facts.Rewind = cluster.PendingRewind{Number: 1, To: pos, Attempt: next, Grant: next}
+	n.bed.facts.Rewind = cluster.PendingRewind{Number: 1, To: pos, Attempt: next, Grant: next, NoUndo: n.bed.facts.Rewind.NoUndo}
 	results := n.open().promote().Rewinds
 	if len(results) != 1 {
 		n.bed.Fatalf("results: %+v", results)
@@ -51,9 +51,9 @@ func TestARewindRestoresABookmarkAndCanBeUndone(t *testing.T) {
 			b.must(client.WaitFor(soon(b.T), marks[i].Pos))
 		}
 		var estimate patch.Estimate
-		b.must(a.order(OrderPlanRewind, marks[0].Pos, &estimate))
+		b.must(a.order(OrderPlanRewind, cluster.PendingRewind{To: marks[0].Pos}, &estimate))
 		wantEqual(b, "changed files", estimate.Changed, 1)
-		args, err := json.Marshal(marks[0].Pos)
+		args, err := json.Marshal(cluster.PendingRewind{To: marks[0].Pos})
 		b.must(err)
 		wantReported(b, "^stat", func() error { return errOf(a.planRewind(b.Context(), Order{Args: args})) })
 
@@ -67,6 +67,13 @@ func TestARewindRestoresABookmarkAndCanBeUndone(t *testing.T) {
 		undo, err := client.Resolve(b.Context(), delta.When{Bookmark: cluster.UndoBookmark(1)})
 		b.must(err)
 		a.rewindTo(undo.Pos)
+		a.wantContent("data/tree/f", "new")
+
+		b.must(json.NewEncoder(control).Encode(recorder.Config{Limits: archive.Limits{Keep: time.Hour, MinFree: 1 << 60}}))
+		b.until("it pauses", func() bool { st, _ := client.Status(b.Context()); return st.Phase == archive.Paused })
+		a.write("f", "unrecorded")
+		b.facts.Rewind.NoUndo = true
+		wantEqual(b, "outcome without undo", a.rewindTo(marks[1].Pos).Outcome, cluster.Rewound)
 		a.wantContent("data/tree/f", "new")
 	})
 }
@@ -132,12 +139,12 @@ func TestARewindStopsWaitingWithItsContextOrItsLease(t *testing.T) {
 		client, result := recorder.Client{Socket: a.spec.Recorder}, cluster.RewindResult{Attempt: 1}
 		ctx, cancel := context.WithTimeout(b.Context(), 7*time.Millisecond)
 		defer cancel()
-		wantErr(b, a.awaitQuiet(ctx, client), "is not recording")
+		wantErr(b, a.awaitQuiet(ctx, client, true), "is not recording")
 		wantErr(b, a.reportRewind(ctx, result), "deadline exceeded")
 		a.renew(reportAgain * 3 / 2)
 		wantEqual(b, "reporting", a.reportRewind(b.Context(), result), errGate)
 		wantEqual(b, "reports", len(a.sent.of(kindRewound)), 3)
-		wantEqual(b, "waiting for the recorder", a.awaitQuiet(b.Context(), client), errGate)
+		wantEqual(b, "waiting for the recorder", a.awaitQuiet(b.Context(), client, true), errGate)
 	})
 }
 

@@ -57,6 +57,9 @@ func ArchiveList(w io.Writer, l *api.Archives, o Options) {
 
 func archiveDetails(w io.Writer, a *api.Archive, o Options) {
 	line := func(head, text string) { wrap(w, o, fmt.Sprintf("  %-10s", head), text) }
+	if a.Damage != "" {
+		line("damaged", clean(a.Damage))
+	}
 	gaps := a.Gaps
 	for _, r := range a.Ranges {
 		for ; len(gaps) > 0 && !r.Diverged && gaps[0].From.Before(r.From.Time); gaps = gaps[1:] {
@@ -80,6 +83,9 @@ func archiveDetails(w io.Writer, a *api.Archive, o Options) {
 		text := clean(s.ID) + " for " + clean(s.Purpose)
 		if !s.Until.IsZero() {
 			text += ", until " + o.zoned(s.Until)
+		}
+		if s.Expiring {
+			text += "; its restore point is deleted when it closes"
 		}
 		line("snapshot", text)
 	}

@@ -17,7 +17,7 @@ func Outcome(w io.Writer, out *api.Outcome, o Options) {
 	if out.Decision != "" {
 		text += " (" + out.Decision + ")"
 	}
-	if r := out.Rewound; r != nil { // the command has a line of its own, so that it can be copied
+	if r := out.Rewound; r != nil && r.Undo != "" { // the command has a line of its own, so that it can be copied
 		if out.OutageMs > 0 && out.ReadyMs >= 0 {
 			text += "; ready after " + span(out.ReadyMs.D())
 		}

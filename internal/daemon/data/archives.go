@@ -23,12 +23,16 @@ import (
 	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/daemon/disks"
 	"github.com/hanode/hanode/replication/archive"
+	"github.com/hanode/hanode/replication/delta"
 	"github.com/hanode/hanode/replication/recorder"
 )
 
 // Archives runs a recorder for each service that keeps an archive on this node. Recorders outlive tenures and volume servers.
 // Nothing else in the daemon waits for them.
 type Archives struct {
+	// Repair repairs an archive from those of other nodes. It is set before Run.
+	Repair func(ctx context.Context, service string) error
+
 	mu      sync.Mutex
 	keepers map[string]*archiveKeeper
 	wanted  map[string]*cluster.ServiceSpec
@@ -70,9 +74,10 @@ func (a *Archives) Run(ctx context.Context, w *World, root *cgroup.Root) {
 		a.mu.Lock()
 		for name := range a.wanted {
 			if a.keepers[name] == nil {
-				k := &archiveKeeper{World: w, root: root, service: name, changed: make(chan struct{}, 1)}
+				k := &archiveKeeper{World: w, root: root, service: name, changed: make(chan struct{}, 1), damaged: make(chan uint64)}
 				a.keepers[name] = k
 				wg.Go(func() { k.run(ctx) })
+				wg.Go(func() { k.keepRepairing(ctx, a.Repair) })
 			}
 		}
 		for name, k := range a.keepers {
@@ -113,6 +118,7 @@ type archiveKeeper struct {
 	root    *cgroup.Root
 	service string
 	changed chan struct{}
+	damaged chan uint64 // receives the number of findings while the archive needs a repair
 
 	recorded time.Time // when it was last seen recording, or was first wanted
 
@@ -145,9 +151,13 @@ func (k *archiveKeeper) config() (cfg recorder.Config, hosted bool) {
 		return cfg, s != nil && slices.Contains(s.Nodes, k.Dir.Identity.Name)
 	}
 	r := s.Rewind
+	var routine []string
+	for _, b := range s.Backups {
+		routine = append(routine, fmt.Sprintf("%.*s", delta.MaxBookmark, "backup-"+b.Name))
+	}
 	return recorder.Config{Service: k.service, Dir: s.RewindDir(), Socket: Recorder(k.Dir, k.service).Socket, Feed: feedSocket(k.Dir, k.service), Mounts: k.path("snapshots"),
 		Boot: bootID(), Volumes: s.Volumes,
-		Limits: archive.Limits{Keep: r.Keep, MaxSize: r.MaxSize, MinFree: r.MinFree, Shared: disks.SharesFileSystem(s),
+		Limits: archive.Limits{Keep: r.Keep, MaxSize: r.MaxSize, MinFree: r.MinFree, Shared: disks.SharesFileSystem(s), Routine: routine,
 			Scrub: cluster.ArchiveScrub(s.Volumes), ReadRate: cluster.SharedResyncRate(s.Volumes)}}, true
 }
 
@@ -162,7 +172,7 @@ func (k *archiveKeeper) run(ctx context.Context) {
 		}
 		if cfg.Dir == "" {
 			k.recorded = time.Time{}
-			for _, kind := range []*alarm.Kind{alarm.RewindGap, alarm.RewindShort, alarm.RewindDamaged} {
+			for _, kind := range []*alarm.Kind{alarm.RewindGap, alarm.RewindSpace, alarm.RewindShort, alarm.RewindDamaged} {
 				k.Clear(kind, k.service)
 			}
 		} else {
@@ -326,19 +336,49 @@ func (k *archiveKeeper) note(st *recorder.Status, err error) {
 			k.recorded = time.Now()
 			k.Clear(alarm.RewindGap, k.service)
 		}
-		if st.Short == "" {
-			k.Clear(alarm.RewindShort, k.service)
-		} else {
-			k.Raise(alarm.RewindShort, k.service, node, st.Short)
+		report := func(kind *alarm.Kind, why string) {
+			if why == "" {
+				k.Clear(kind, k.service)
+			} else {
+				k.Raise(kind, k.service, node, why)
+			}
 		}
-		if st.Damaged == "" {
-			k.Clear(alarm.RewindDamaged, k.service)
-		} else {
-			k.Raise(alarm.RewindDamaged, k.service, node, st.Damaged)
+		report(alarm.RewindSpace, st.Tight)
+		report(alarm.RewindShort, st.Short)
+		report(alarm.RewindDamaged, st.Damaged)
+		if st.NeedsRepair {
+			select {
+			case k.damaged <- st.Findings:
+			default: // a repair is running
+			}
 		}
 	}
 	if time.Since(k.recorded) >= gapAlarmAfter || st != nil && st.Phase == archive.Paused {
 		k.Raise(alarm.RewindGap, k.service, node, why)
+	}
+}
+
+// keepRepairing repairs new damage at once. A failed attempt may have read much, so it is repeated less and less often.
+func (k *archiveKeeper) keepRepairing(ctx context.Context, repair func(context.Context, string) error) {
+	var tried uint64
+	var backoff time.Duration
+	for next := time.Now(); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case findings := <-k.damaged:
+			if findings != tried {
+				tried, backoff = findings, 0
+			} else if time.Now().Before(next) {
+				continue
+			}
+		}
+		began := time.Now()
+		if err := repair(ctx, k.service); err != nil {
+			k.Log.Warn("the archive is still damaged", "service", k.service, "err", err)
+		}
+		backoff = min(max(2*backoff, 2*time.Second), 2*time.Minute)
+		next = time.Now().Add(backoff + 4*time.Since(began))
 	}
 }
 

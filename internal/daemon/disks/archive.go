@@ -35,18 +35,18 @@ func SharesFileSystem(sv *cluster.ServiceSpec) bool {
 const measureWait = time.Second
 
 // ArchiveFit checks that a node can begin an archive. summary describes the disk space that it needs, unless the archive exists.
-func ArchiveFit(sv *cluster.ServiceSpec, node, stateDir string) (summary string, problems []spec.Problem) {
+// outgrown says why it could not keep the state before a rewrite of all data.
+func ArchiveFit(sv *cluster.ServiceSpec, node, stateDir string) (summary, outgrown string, problems []spec.Problem) {
 	dir := sv.RewindDir()
-	refuse := func(what, remedy string) (string, []spec.Problem) {
-		return "", []spec.Problem{{Node: node, Service: sv.Name, Where: "rewind", What: what, Remedy: remedy}}
+	refuse := func(what, remedy string) (string, string, []spec.Problem) {
+		return "", "", []spec.Problem{{Node: node, Service: sv.Name, Where: "rewind", What: what, Remedy: remedy}}
 	}
 	if inside(dir, stateDir) || inside(stateDir, dir) {
 		return refuse(fmt.Sprintf("the archive directory %s overlaps with hanode's directory %s", dir, stateDir), "set dir in the rewind block to a separate directory")
 	}
-	if exists, err := archive.CheckDir(dir, sv.Name); err != nil {
+	exists, err := archive.CheckDir(dir, sv.Name)
+	if err != nil {
 		return refuse(err.Error(), "empty the directory, or set dir in the rewind block to another one")
-	} else if exists {
-		return "", nil
 	}
 	free, total, err := archive.Space(dir)
 	if err != nil {
@@ -58,13 +58,17 @@ func ArchiveFit(sv *cluster.ServiceSpec, node, stateDir string) (summary string,
 	for _, v := range sv.Volumes {
 		needs += allocated(ctx, filepath.Join(v.Backing, "tree"))
 	}
-	maxSize, minFree := archive.Limits{MaxSize: sv.Rewind.MaxSize, MinFree: sv.Rewind.MinFree}.Effective(total)
+	limits := archive.Limits{Keep: sv.Rewind.Keep, MaxSize: sv.Rewind.MaxSize, MinFree: sv.Rewind.MinFree}
+	maxSize, minFree := limits.Effective(total)
+	if exists { // only its recorder knows how much of the used space is history
+		return "", limits.Outgrown(needs, total-minFree-needs), nil
+	}
 	if missing := needs + minFree - free; missing > 0 {
 		return refuse(fmt.Sprintf("%s is missing for the archive in %s: its mirror needs %s, min_free is %s, and %s is free",
 			human.Bytes(human.RoundUp(missing)), dir, human.Bytes(needs), human.Bytes(minFree), human.Bytes(free)),
 			"free that much space, lower min_free, set dir to another file system, or limit nodes in the rewind block to other nodes")
 	}
-	return archiveNeeds(needs, ctx.Err() == nil, maxSize, free-minFree), nil
+	return archiveNeeds(needs, ctx.Err() == nil, maxSize, free-minFree), limits.Outgrown(needs, free-minFree-needs), nil
 }
 
 // archiveNeeds describes the disk space of a new archive. A node without data may get any amount from another node.

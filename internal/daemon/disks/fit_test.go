@@ -51,7 +51,7 @@ func TestAnArchiveNeedsItsOwnDirectoryAndEnoughSpace(t *testing.T) {
 		problem string
 	}{{"/state/archive", 1, "overlaps"}, {"/back", 1, "is not an archive"}, {"/new", 1 << 60, "is missing"}, {"/new", 1, ""}} {
 		sv.Rewind = &cluster.RewindSpec{Dir: dir + c.dir, MinFree: c.minFree}
-		summary, problems := ArchiveFit(sv, "a", dir+"/state")
+		summary, _, problems := ArchiveFit(sv, "a", dir+"/state")
 		if wantProblem(t, problems, c.problem); strings.Contains(summary, "for its mirror") != (c.problem == "") {
 			t.Errorf("%+v: the summary is %q", c, summary)
 		}

@@ -24,6 +24,7 @@ type Rewind struct {
 	Service string
 	Epoch   cluster.Epoch // in which it was planned
 	Plan    *api.RewindPlan
+	NoUndo  bool
 	Point   string // the restore point, for messages
 }
 
@@ -53,7 +54,7 @@ func (m *Mover) Rewind(ctx context.Context, r Rewind, p api.Progress) (*api.Outc
 
 func (m *Mover) requestRewind(ctx context.Context, r *Rewind) error {
 	to := r.Plan.Point.Position
-	request := &state.RewindRequest{Number: r.Plan.Number, Epoch: r.Epoch, Point: r.Point,
+	request := &state.RewindRequest{Number: r.Plan.Number, Epoch: r.Epoch, Point: r.Point, NoUndo: r.NoUndo,
 		ToEpoch: cluster.Epoch(to.Epoch), ToGen: cluster.Generation(to.Generation), ToSeq: to.Sequence}
 	if node := m.env.Snapshot().State().MemberByName(r.Plan.Point.Node); node != nil { // otherwise the log refuses
 		request.Node = node.No
@@ -129,7 +130,9 @@ func downAfterRewind(service, done, undo string, cause error) *api.Error {
 	if e := (*api.Error)(nil); errors.As(cause, &e) {
 		out.Why, out.Do = strings.TrimSuffix(e.What+": "+e.Why, ": "), cmp.Or(e.Do, out.Do)
 	}
-	out.Do += ". The previous state has the bookmark " + undo
+	if undo != "" {
+		out.Do += ". The previous state has the bookmark " + undo
+	}
 	return out
 }
 

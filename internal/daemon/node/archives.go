@@ -13,6 +13,7 @@ func (n *Node) keepArchives(ctx context.Context) error {
 	if n.simulated() {
 		w.EmbedRecorder = n.cfg.Simulation.EmbedRecorder
 	}
+	n.archives.Repair = n.operator.Points.Repair
 	n.archives.Run(ctx, w, n.root)
 	return nil
 }

@@ -58,6 +58,7 @@ func (b *Backend) bind() api.Handlers {
 	api.OpRewindFind.BindQuiet(h, b.volumes.RewindFind)
 	api.OpRewindOpen.BindQuiet(h, b.volumes.RewindOpen)
 	api.OpRewindClose.BindQuiet(h, b.volumes.RewindClose)
+	api.OpRewindFetch.BindQuiet(h, b.volumes.RewindFetch)
 	api.OpRewindRestore.BindQuiet(h, b.volumes.RewindRestore)
 
 	api.OpSiteStatus.BindQuiet(h, b.Sites.SiteStatus)

@@ -28,6 +28,7 @@ import (
 	"github.com/hanode/hanode/internal/daemon/peers"
 	"github.com/hanode/hanode/internal/daemon/preflight"
 	"github.com/hanode/hanode/internal/daemon/restorepoints"
+	"github.com/hanode/hanode/internal/daemon/site"
 	"github.com/hanode/hanode/internal/daemon/status"
 	"github.com/hanode/hanode/internal/daemon/verification"
 	"github.com/hanode/hanode/replication/recorder"
@@ -38,6 +39,7 @@ type Backend struct {
 	Reporter *status.Reporter
 	Replicas *inventory.Surveyor
 	Verifier *verification.Verifier
+	Points   *restorepoints.Catalog
 	Jobs     *jobs.Runner
 	History  *availability.History
 	Output   *output.Collector
@@ -64,6 +66,7 @@ func New(cfg Config) *Backend {
 	others := &peers.Directory{Deps: peers.Deps{Cluster: cfg.Member, Member: cfg.Member}}
 	points := &restorepoints.Catalog{Deps: restorepoints.Deps{Self: self, Cluster: cfg.Member, Peers: others, Sites: cfg.Sites,
 		Recorders: cfg.Archives, RecorderOf: recorderOf}}
+	b.Points = points
 	b.Replicas = &inventory.Surveyor{Deps: inventory.Deps{Self: self, Cluster: cfg.Member, Local: cfg.Services, Peers: others,
 		Sites: cfg.Sites}}
 	b.Preflight = &preflight.Checker{Deps: preflight.Deps{Self: self, StateDir: cfg.Dir.Path, NoCgroups: cfg.NoCgroups,
@@ -112,6 +115,7 @@ func New(cfg Config) *Backend {
 	b.Sites.AnswerOtherSites(cfg.Sites)
 	b.Specs.AnswerOtherSites(cfg.Sites)
 	b.volumes.AnswerOtherSites(cfg.Sites)
+	site.Answer(cfg.Sites, restorepoints.CallFetch, b.volumes.FetchForSite)
 	b.Verifier.AnswerOtherSites(cfg.Sites)
 	return b
 }

@@ -18,16 +18,23 @@ func (b *Checker) checkArchives(out *api.Validation, now, next *cluster.Spec) {
 			out.Warnings = append(out.Warnings, api.Obstacle{Service: is.Name, Where: "rewind", What: what, Remedy: remedy})
 		}
 		had, has := was.ArchivesOn(out.Node), is.ArchivesOn(out.Node)
-		if had && has && was.RewindDir() == is.RewindDir() {
+		stays := had && has && was.RewindDir() == is.RewindDir()
+		if stays && was.Rewind.MaxSize == is.Rewind.MaxSize && was.Rewind.MinFree == is.Rewind.MinFree {
 			continue
 		}
-		if had && len(is.Volumes) > 0 && slices.Contains(is.Nodes, out.Node) {
+		if had && !stays && len(is.Volumes) > 0 && slices.Contains(is.Nodes, out.Node) {
 			warn("this change deletes the archive in "+was.RewindDir()+", with all its restore points", "first copy what you still need with hanode rewind restore")
 		}
 		if !has {
 			continue
 		}
-		needs, problems := disks.ArchiveFit(is, out.Node, b.StateDir)
+		needs, outgrown, problems := disks.ArchiveFit(is, out.Node, b.StateDir)
+		if outgrown != "" {
+			warn(outgrown, "give the history at least as much space as the volumes, on the disk and in max_size")
+		}
+		if stays {
+			continue
+		}
 		for _, p := range problems {
 			out.Problems = append(out.Problems, api.Obstacle{Service: p.Service, Where: p.Where, What: p.What, Remedy: p.Remedy})
 		}

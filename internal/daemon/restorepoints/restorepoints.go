@@ -135,7 +135,9 @@ func (b *Catalog) OwnArchive(ctx context.Context, service string) api.Archive {
 		out.Bookmarks = append(out.Bookmarks, b.PointOf(f))
 	}
 	for _, m := range st.Mounts {
-		out.Snapshots = append(out.Snapshots, b.SnapshotOf(m))
+		s := b.SnapshotOf(m)
+		s.Expiring = st.Expiring != 0 && m.Point.File <= st.Expiring
+		out.Snapshots = append(out.Snapshots, s)
 	}
 	return out
 }
@@ -152,6 +154,9 @@ func (b *Catalog) summarize(st *recorder.Status, err error) api.Archive {
 	}
 	out := api.Archive{Node: b.Self, State: string(st.Phase), Why: st.Why, Earliest: api.At(st.Earliest), Latest: api.At(st.Latest), LagMs: api.NotKnown,
 		MirrorBytes: st.MirrorBytes, HistoryBytes: st.HistoryBytes, MaxBytes: st.MaxBytes, FreeBytes: st.FreeBytes, MinFreeBytes: st.MinFreeBytes}
+	if st.NeedsRepair || st.Suspect {
+		out.Damage = st.Damaged
+	}
 	if lag, ok := st.Lag(time.Now()); ok {
 		out.LagMs = api.Ms(lag.Round(time.Millisecond))
 	}

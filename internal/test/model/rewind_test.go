@@ -67,6 +67,9 @@ type rewindWorld struct {
 	cuts     int
 	attempts int
 
+	paused  bool // the archive has missed the change of the second file, and records nothing
+	partial bool // the patch lacks that file
+
 	// The tenure.
 	leads, serving, tried, reported bool
 	todo                            string               // operations of the step that it is in
@@ -81,6 +84,8 @@ type rewindRules struct {
 	cuts         int
 
 	next    func(found patch.State, mayStage, unreported bool) patch.Step
+	noUndo  bool // what the operator has requested
+	prepare func(cluster.PendingRewind) patch.Preparation
 	barrier string // operations that are durable before they are applied
 	granted func(r *state.RewindRecord, e cluster.Epoch, to cluster.MemberNo, forced bool)
 	report  func(*state.RewindRecord, *cluster.RewindResult) bool
@@ -89,7 +94,7 @@ type rewindRules struct {
 }
 
 func correctRewind(anySuccessor bool) rewindRules {
-	return rewindRules{anySuccessor: anySuccessor, grants: 2, cuts: 1, next: patch.Next, barrier: string([]byte{opCommit, opDone}),
+	return rewindRules{anySuccessor: anySuccessor, grants: 2, cuts: 1, next: patch.Next, prepare: patch.Prepare, barrier: string([]byte{opCommit, opDone}),
 		granted: (*state.RewindRecord).Granted, report: (*state.RewindRecord).Report}
 }
 
@@ -110,6 +115,7 @@ func (c *rewindRules) successors(w rewindWorld, to func(event string, next rewin
 			}
 		}
 	}
+	try("the archive pauses", func(w *rewindWorld) bool { w.paused = true; return w.epoch == 0 })
 	try("the promotion continues", c.promote)
 	try("the standby accepts an operation", func(w *rewindWorld) bool {
 		active, standby := &w.replicas[w.holder], &w.replicas[1-w.holder]
@@ -210,12 +216,25 @@ func (c *rewindRules) promote(w *rewindWorld) bool {
 	}
 	switch step := c.next(found, pending.MayStage() && !w.tried, unreported); step {
 	case patch.Stage:
-		w.tried, w.todo = true, string([]byte{opStage, opCommit})
+		how, paused := c.prepare(pending), w.paused
+		w.tried, w.paused = true, false // the archive plays no further part
+		if how.Bookmark && paused {
+			if c.noUndo {
+				w.broken = "a rewind without undo waits for the archive"
+			}
+			break
+		}
+		if !how.Bookmark && !c.noUndo {
+			w.broken = "the previous state is given up without a waiver"
+		}
+		w.todo, w.partial = string([]byte{opStage, opCommit}), paused && !how.Compare
 		if w.attempts++; w.attempts > 1 || w.holder != 0 {
 			w.broken = "a rewind was staged twice, or on another node"
 		}
 	case patch.Apply:
-		w.todo = string([]byte{opFirst, opSecond, opDone})
+		if w.todo = string([]byte{opFirst, opSecond, opDone}); w.partial {
+			w.todo = string([]byte{opFirst, opDone})
+		}
 	case patch.Remove:
 		w.todo = string(opRemove)
 	case patch.ReportRewound, patch.ReportAborted:
@@ -266,7 +285,7 @@ func (c *rewindRules) deliver(w *rewindWorld, result cluster.RewindResult) bool 
 
 // explore searches breadth-first. It returns a shortest counterexample, and the outcomes with which the service has started.
 func (c *rewindRules) explore() (states int, broken string, trace []string, outcomes map[cluster.RewindOutcome]bool) {
-	first := rewindWorld{both: true, record: state.RewindRecord{Request: state.RewindRequest{Number: 1, Node: 1}}}
+	first := rewindWorld{both: true, record: state.RewindRecord{Request: state.RewindRequest{Number: 1, Node: 1, NoUndo: c.noUndo}}}
 	outcomes = map[cluster.RewindOutcome]bool{}
 	states, broken, trace = search(first, c.successors, func(w *rewindWorld) string {
 		if w.serving && w.broken == "" {
@@ -282,15 +301,16 @@ func TestARewindNeverShowsAMixture(t *testing.T) {
 		anySuccessor bool
 		grants       cluster.Epoch
 		cuts         int
+		noUndo       bool
 	}
-	all := []bounds{{false, 2, 1}, {true, 2, 1}}
+	all := []bounds{{false, 2, 1, false}, {true, 2, 1, false}, {false, 2, 1, true}}
 	if os.Getenv("HANODE_MODEL") == "deep" {
-		all = []bounds{{false, 3, 2}, {true, 3, 1}, {true, 4, 0}}
+		all = []bounds{{false, 3, 2, false}, {true, 3, 1, false}, {true, 4, 0, false}, {true, 3, 1, true}}
 	}
 	for _, b := range all {
 		t.Run(fmt.Sprintf("%+v", b), func(t *testing.T) {
 			c := correctRewind(b.anySuccessor)
-			c.grants, c.cuts = b.grants, b.cuts
+			c.grants, c.cuts, c.noUndo = b.grants, b.cuts, b.noUndo
 			states, broken, trace, outcomes := c.explore()
 			if t.Logf("%d states", states); broken != "" {
 				t.Fatalf("%s:\n%s", broken, strings.Join(trace, "\n"))
@@ -327,6 +347,12 @@ func TestMistakesInARewindAreFound(t *testing.T) {
 		}},
 		{"R2: any node makes the attempt", "on another node", func(c *rewindRules) {
 			c.granted = func(r *state.RewindRecord, e cluster.Epoch, _ cluster.MemberNo, forced bool) { r.Granted(e, 1, forced) }
+		}},
+		{"R3: the bookmark is always skipped", "without a waiver", func(c *rewindRules) {
+			c.prepare = func(cluster.PendingRewind) patch.Preparation { return patch.Preparation{Compare: true} }
+		}},
+		{"R3: a paused archive says what differs", "mixture", func(c *rewindRules) {
+			c.noUndo, c.prepare = true, func(cluster.PendingRewind) patch.Preparation { return patch.Preparation{} }
 		}},
 		{"R4: no barrier at the commit", "mixture|wrong result", func(c *rewindRules) { c.barrier = string(opDone) }},
 		{"R4: no barrier at the finish", "mixture|wrong result", func(c *rewindRules) { c.barrier = string(opCommit) }},

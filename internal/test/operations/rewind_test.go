@@ -93,6 +93,13 @@ var rewindRows = map[string]row{
 		effect:   plainFile("$DIR/file", "good"),
 		noQuorum: want{"files=1"},
 	},
+	"rewind fetch": {
+		given:    steps{recorded},
+		request:  api.ArchiveFetch{Service: "db"},
+		refusals: []refusal{{api.ArchiveFetch{Service: "nope"}, noService}, {api.ArchiveFetch{Service: "db", Data: []byte("x")}, refused("recorder")}},
+		success:  want{"data~"},
+		noQuorum: want{"data~"},
+	},
 	"rewind to": {
 		given:   steps{recorded},
 		request: api.RewindToRequest{Service: "db", When: "good"},

@@ -26,6 +26,9 @@ func (b *Handlers) RewindTo(ctx context.Context, r api.RewindToRequest, p api.Pr
 	if s.refusal != nil {
 		return nil, s.refusal
 	}
+	if r.NoUndo && !s.upgraded {
+		return nil, refuseRewind(r.Service, "--no-undo requires feature level 6", "upgrade all members, then run hanode upgrade finish")
+	}
 	plan, err := b.planRewind(ctx, r, &s)
 	if err != nil {
 		return nil, err
@@ -33,7 +36,7 @@ func (b *Handlers) RewindTo(ctx context.Context, r api.RewindToRequest, p api.Pr
 	if r.Plan {
 		return &api.Outcome{Service: r.Service, Plan: b.Commits.Based(plan)}, nil
 	}
-	out, err := b.Mover.Rewind(ctx, moves.Rewind{Order: r.Order, Service: r.Service, Epoch: s.epoch, Plan: plan.Rewind,
+	out, err := b.Mover.Rewind(ctx, moves.Rewind{Order: r.Order, Service: r.Service, Epoch: s.epoch, Plan: plan.Rewind, NoUndo: r.NoUndo,
 		Point: pointText(&plan.Rewind.Point)}, p)
 	if err == nil {
 		out.From, out.TookMs = s.Name(), api.Ms(time.Since(began))

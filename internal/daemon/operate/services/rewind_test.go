@@ -3,14 +3,11 @@ package services
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/replication/archive"
 	"github.com/hanode/hanode/replication/delta"
 	"github.com/hanode/hanode/replication/loss"
-	"github.com/hanode/hanode/replication/patch"
 )
 
 func TestARewindThatDoesNotFitIsRefusedWithTheMissingAmount(t *testing.T) {
@@ -30,7 +27,7 @@ func TestARewindThatDoesNotFitIsRefusedWithTheMissingAmount(t *testing.T) {
 		{replica("a", 200, 1), "a is short of 150 MiB"}, // its archive shares the file system
 		{loss.Replica{Node: "c"}, ""},
 	} {
-		err := checkRewindSpace(spec, plan, loss.Inventory{Replicas: []loss.Replica{x.replica}})
+		err := checkRewindSpace(spec, plan, loss.Inventory{Replicas: []loss.Replica{x.replica}}, true)
 		if (err == nil) != (x.want == "") || err != nil && !strings.Contains(err.Error(), x.want) {
 			t.Errorf("%+v: %v, want %q", x.replica, err, x.want)
 		}
@@ -41,25 +38,6 @@ func TestTheNumberOfARewindFollowsThoseOfBothSites(t *testing.T) {
 	marks := []delta.Found{{Bookmark: "before-rewind-4"}, {Bookmark: "before-upgrade"}, {Bookmark: "before-rewind-2"}}
 	if a, b := nextRewindNumber(1, marks), nextRewindNumber(9, marks); a != 5 || b != 10 {
 		t.Errorf("got %d and %d", a, b)
-	}
-}
-
-func TestARewindThatWouldExpireItsUndoIsRefused(t *testing.T) {
-	const mib = 1 << 20
-	e := &patch.Estimate{Bytes: 50 * mib, Space: []int64{50 * mib}, History: 100 * mib}
-	for _, x := range []struct {
-		spec   cluster.RewindSpec
-		status archive.Status
-		want   string
-	}{
-		{cluster.RewindSpec{Keep: time.Hour}, archive.Status{MaxBytes: 100 * mib}, ""},
-		{cluster.RewindSpec{Keep: time.Hour}, archive.Status{MaxBytes: 60 * mib}, "raise max_size by 40MiB"},
-		{cluster.RewindSpec{}, archive.Status{MaxBytes: 60 * mib}, ""},
-		{cluster.RewindSpec{Keep: time.Hour, Dir: "/r"}, archive.Status{MaxBytes: 100 * mib, FreeBytes: 50 * mib, HistoryBytes: 30 * mib, MinFreeBytes: 10 * mib}, "/r is short of 30 MiB"},
-	} {
-		if err := checkUndoSpace(&x.spec, &x.status, e); (err == nil) != (x.want == "") || err != nil && !strings.Contains(err.Error(), x.want) {
-			t.Errorf("%+v: %v, want %q", x.spec, err, x.want)
-		}
 	}
 }
 

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/internal/api"
@@ -32,6 +31,7 @@ type rewindable struct {
 	spec     *cluster.ServiceSpec
 	epoch    cluster.Epoch
 	last     state.RewindRecord
+	upgraded bool // no member has a version whose archive gives up bookmarks for disk space
 	refusal  error
 	obstacle map[string]string // why each node with an archive cannot be promoted; "": it can
 }
@@ -49,6 +49,7 @@ func (b *Handlers) rewindable(service string) rewindable {
 		return out
 	}
 	out.spec, out.epoch = st.Compiled().Service(service), s.Lock.Epoch
+	out.upgraded = st.FeatureLevel >= cluster.LevelEvidence
 	if s.Rewind != nil {
 		out.last = *s.Rewind
 	}
@@ -105,6 +106,7 @@ func (b *Handlers) planRewind(ctx context.Context, r api.RewindToRequest, s *rew
 		nodes[0], nodes[i] = nodes[i], nodes[0]
 	}
 	var miss error
+	var damaged *api.Plan // is used only if no undamaged archive can be
 	var obstacles []string
 	r.Local = true
 	for _, node := range nodes {
@@ -123,9 +125,17 @@ func (b *Handlers) planRewind(ctx context.Context, r api.RewindToRequest, s *rew
 			obstacles = append(obstacles, node+" has only an older bookmark with that name")
 		case why != "" || !known:
 			obstacles = append(obstacles, node+" has the restore point, but "+cmp.Or(why, "has not joined the cluster"))
+		case plan.Rewind.Damaged:
+			damaged, obstacles = cmp.Or(damaged, plan), append(obstacles, node+": its archive is damaged")
 		default:
-			return plan, b.completeRewindPlan(ctx, plan, r.Service, s)
+			for _, why := range obstacles {
+				plan.Warnings = append(plan.Warnings, "one archive is not used. "+why)
+			}
+			return plan, b.completeRewindPlan(ctx, plan, &r, s)
 		}
+	}
+	if damaged != nil {
+		return damaged, b.completeRewindPlan(ctx, damaged, &r, s)
 	}
 	if miss != nil && len(obstacles) == 0 {
 		return nil, miss
@@ -133,7 +143,8 @@ func (b *Handlers) planRewind(ctx context.Context, r api.RewindToRequest, s *rew
 	if e := (*api.Error)(nil); errors.As(miss, &e) {
 		obstacles = append(obstacles, strings.TrimSuffix(e.What+": "+e.Why, ": "))
 	}
-	return nil, refuseRewind(r.Service, cmp.Or(strings.Join(obstacles, "; "), "no node at this site keeps an archive"), "see hanode rewind list "+r.Service+" and hanode status")
+	return nil, refuseRewind(r.Service, cmp.Or(strings.Join(obstacles, "; "), "no node at this site keeps an archive"),
+		"see hanode rewind list "+r.Service+" and hanode status; hanode rewind restore can copy a restore point to another disk")
 }
 
 func askPlan(ctx context.Context, c *api.Client, r api.RewindToRequest) (*api.Plan, error) {
@@ -169,8 +180,8 @@ func (b *Handlers) planRewindHere(ctx context.Context, r api.RewindToRequest, s 
 		return nil, err
 	}
 	st, err := b.Points.Recorder(r.Service).Status(ctx)
-	if err == nil && st.Phase != archive.Recording {
-		err = errors.New("its archive is not recording, so the rewind could not be undone: " + cmp.Or(st.Why, string(st.Phase)))
+	if err == nil && st.Phase != archive.Recording && !r.NoUndo {
+		err = errors.New("its archive is not recording, so the rewind could not be undone (add --no-undo to accept that): " + cmp.Or(st.Why, string(st.Phase)))
 	}
 	sv := b.Local.Service(r.Service)
 	if err == nil && (sv == nil || sv.Copies() == nil) {
@@ -178,14 +189,11 @@ func (b *Handlers) planRewindHere(ctx context.Context, r api.RewindToRequest, s 
 	}
 	var e patch.Estimate
 	if err == nil {
-		args, _ := json.Marshal(found.Pos) // three numbers
+		args, _ := json.Marshal(cluster.PendingRewind{To: found.Pos, NoUndo: r.NoUndo}) // it cannot fail
 		var answer json.RawMessage
 		if answer, err = sv.Copies().Order(ctx, server.Order{What: server.OrderPlanRewind, Args: args}); err == nil {
 			err = json.Unmarshal(answer, &e)
 		}
-	}
-	if err == nil {
-		err = checkUndoSpace(s.spec.Rewind, &st.Status, &e)
 	}
 	if err != nil {
 		return nil, refuseRewind(r.Service, err.Error(), "hanode rewind list "+r.Service)
@@ -193,25 +201,13 @@ func (b *Handlers) planRewindHere(ctx context.Context, r api.RewindToRequest, s 
 	number := nextRewindNumber(s.last.Request.Number, st.Bookmarks)
 	p := &api.Plan{Rewind: &api.RewindPlan{Point: b.Points.PointOf(found), When: pinned(r.When, found), Number: number, Undo: cluster.UndoBookmark(number),
 		ChangedFiles: e.Changed, RecreatedFiles: e.Recreated, RemovedFiles: e.Removed, Bytes: e.Bytes, SpaceBytes: e.Space}}
-	if st.Damaged != "" {
+	if r.NoUndo {
+		p.Rewind.Undo = ""
+	}
+	if p.Rewind.Damaged = st.NeedsRepair || st.Suspect; p.Rewind.Damaged {
 		p.Warnings = append(p.Warnings, fmt.Sprintf("the archive on %s is damaged: %s. To use another node's archive, add --node", b.Self, st.Damaged))
 	}
 	return p, nil
-}
-
-// checkUndoSpace fails if the rewind's own writes would expire the bookmark that undoes it. All older restore points can make way.
-func checkUndoSpace(spec *cluster.RewindSpec, st *archive.Status, e *patch.Estimate) error {
-	if spec.Keep == 0 {
-		return nil
-	}
-	if st.MaxBytes > 0 && e.History > st.MaxBytes {
-		return fmt.Errorf("the rewind could not be undone, because the archive would have to keep up to %s; raise max_size by %s", human.Bytes(human.RoundUp(e.History)), inWholeMiB(e.History-st.MaxBytes))
-	}
-	// In the default directory, checkRewindSpace counts the archive with the first volume.
-	if missing := sum(e.Space) + e.Bytes + st.MinFreeBytes - st.FreeBytes - st.HistoryBytes; spec.Dir != "" && missing > 0 {
-		return fmt.Errorf("the rewind could not be undone, because %s is short of %s; free that much space, or lower min_free", spec.Dir, human.Bytes(human.RoundUp(missing)))
-	}
-	return nil
 }
 
 // absoluteWhen replaces a time by the instant that it means on this node, now. Another node may have another time zone.
@@ -267,12 +263,15 @@ func pointText(p *api.RestorePoint) string {
 }
 
 // completeRewindPlan adds the steps, the outage and the risk, and refuses a rewind that does not fit on a replica.
-func (b *Handlers) completeRewindPlan(ctx context.Context, p *api.Plan, service string, s *rewindable) error {
-	r := p.Rewind
+func (b *Handlers) completeRewindPlan(ctx context.Context, p *api.Plan, request *api.RewindToRequest, s *rewindable) error {
+	r, service := p.Rewind, request.Service
 	node, point := r.Point.Node, pointText(&r.Point)
 	inv := b.Replicas.Inventory(ctx, service)
-	if err := checkRewindSpace(s.spec, r, inv); err != nil {
+	if err := checkRewindSpace(s.spec, r, inv, !s.upgraded); err != nil {
 		return err
+	}
+	if checkRewindSpace(s.spec, r, inv, true) != nil {
+		p.Warnings = append(p.Warnings, "the archives may not have the disk space to record the result. They then delete their oldest restore points, or pause")
 	}
 	p.Order = fmt.Sprintf("rewind of %s to %s, from the archive on %s", service, point, node)
 	step := func(who, format string, args ...any) {
@@ -281,7 +280,11 @@ func (b *Handlers) completeRewindPlan(ctx context.Context, p *api.Plan, service 
 	if !s.Stopped {
 		step(s.Name(), "stop %s", service)
 	}
-	step(node, "bookmark the present state as %s", r.Undo)
+	if request.NoUndo {
+		step(node, "read all files, and compare them with the restore point")
+	} else {
+		step(node, "bookmark the present state as %s", r.Undo)
+	}
 	step(node, "revert %s, recreate %d and remove %d", api.Counted(r.ChangedFiles, "file"), r.RecreatedFiles, r.RemovedFiles)
 	step(node, "write up to %s, using up to %s of disk space", human.Bytes(human.RoundUp(r.Bytes)), human.Bytes(human.RoundUp(sum(r.SpaceBytes))))
 	if s.Stopped {
@@ -296,7 +299,9 @@ func (b *Handlers) completeRewindPlan(ctx context.Context, p *api.Plan, service 
 	p.ExpectedMs = api.NotKnown
 	p.Risk = api.Risk{Unknown: true, Verdict: api.RiskLost,
 		Text: fmt.Sprintf("all changes since %s are taken out of service. Until the bookmark %s expires, hanode rewind to %s %s brings them back", point, r.Undo, service, r.Undo)}
-	if s.spec.Rewind.Keep == 0 {
+	if request.NoUndo {
+		p.Risk.Text = "all changes since " + point + " are lost. The rewind cannot be undone, because of --no-undo"
+	} else if s.spec.Rewind.Keep == 0 {
 		p.Risk.Text = "all changes since " + point + " are lost. The rewind cannot be undone, because keep is 0s"
 	}
 	if !s.Stopped && node != s.Name() {
@@ -330,8 +335,8 @@ func rewindOutage(restart forecast.Forecast, last *cluster.RewindResult) forecas
 		Text: fmt.Sprintf("at least %s to stop and start (D-%d), plus the time to write and any crash recovery. %s", human.Duration(restart.Outage), restart.Decision, writing)}
 }
 
-// checkRewindSpace refuses a rewind that would take a reachable replica below min_free.
-func checkRewindSpace(spec *cluster.ServiceSpec, r *api.RewindPlan, inv loss.Inventory) error {
+// checkRewindSpace refuses a rewind that would take a reachable replica below min_free. withArchive also counts the recording of it.
+func checkRewindSpace(spec *cluster.ServiceSpec, r *api.RewindPlan, inv loss.Inventory, withArchive bool) error {
 	var short []string
 	for _, x := range inv.Replicas {
 		if !x.Reachable || len(x.Disks) != len(r.SpaceBytes) {
@@ -341,7 +346,7 @@ func checkRewindSpace(spec *cluster.ServiceSpec, r *api.RewindPlan, inv loss.Inv
 		for i, d := range x.Disks {
 			need[d.Device] += r.SpaceBytes[i]
 		}
-		if spec.Rewind.Dir == "" && (len(spec.Rewind.Nodes) == 0 || slices.Contains(spec.Rewind.Nodes, x.Node)) {
+		if withArchive && spec.Rewind.Dir == "" && (len(spec.Rewind.Nodes) == 0 || slices.Contains(spec.Rewind.Nodes, x.Node)) {
 			need[x.Disks[0].Device] += sum(r.SpaceBytes) + r.Bytes // the archive records the patch, and keeps what it overwrites
 		}
 		for i, d := range x.Disks {
@@ -354,7 +359,8 @@ func checkRewindSpace(spec *cluster.ServiceSpec, r *api.RewindPlan, inv loss.Inv
 		}
 	}
 	if len(short) > 0 {
-		return refuseRewind(spec.Name, strings.Join(short, "; "), "free up disk space or lower min_free, or restore single files with hanode rewind restore")
+		return refuseRewind(spec.Name, strings.Join(short, "; "),
+			"free up disk space or lower min_free, or copy the restore point to another disk with hanode rewind restore")
 	}
 	return nil
 }
@@ -365,6 +371,3 @@ func sum(all []int64) (n int64) {
 	}
 	return n
 }
-
-// inWholeMiB rounds a size up, and writes it in the syntax of the spec, which has no fractions.
-func inWholeMiB(n int64) string { return spec.FormatSize((n + 1<<20 - 1) >> 20 << 20) }

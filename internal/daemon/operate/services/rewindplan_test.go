@@ -48,6 +48,8 @@ func TestARewindChoosesAnArchive(t *testing.T) {
 	notOnB := FailWith("b rewind", api.Errorf(api.CodeNotFound, "b has no such point"))
 	try("the active node first", r, `Plan.Rewind.Point.Node=a | !b`, Spec(Block("db", "b a", Volume, "rewind {}")))
 	try("then another", r, `b.Local | Plan.Warnings=db moves from a to b`, notHere)
+	try("an undamaged archive first", r, `Plan.Rewind.Point.Node=b | Plan.Warnings~a: its archive is damaged`,
+		EditRecorder(func(r *RecorderResponse) { r.Status.NeedsRepair = true }))
 	try("the active node plans", rewindTo(Plan, "1999-12-31T23:00:00+01:00"), `b.When=1999-12-31T22:00:00Z | !b.Local`, onB)
 	try("no plan from the active node", r, `failed~did not return a plan`, onB, Peer("b", api.OpRewindTo, &api.Outcome{}))
 	try("unreachable", r, `refused~a: injected fault; b: the node is unreachable`, notHere, Down("b"))
@@ -68,8 +70,9 @@ func TestARewindNeedsAnArchiveAndSpaceToUndoIt(t *testing.T) {
 		EditRecorder(func(r *RecorderResponse) { r.Status.Phase = archive.Paused }))
 	try("no replica", r, `refused~no replica`, NotSetUp)
 	try("no estimate", r, `refused~injected`, Fail("server"))
-	try("archive too small", r, `refused~raise max_size`, ServerReturns(patch.Estimate{History: 2}),
-		EditRecorder(func(r *RecorderResponse) { r.Status.MaxBytes = 1 }))
+	try("paused, without undo", api.RewindToRequest{Order: Plan, Service: "db", When: "good", NoUndo: true},
+		`Plan.Risk.Text~cannot be undone | !Plan.Rewind.Undo | !Plan.Steps.Text~bookmark`,
+		EditRecorder(func(r *RecorderResponse) { r.Status.Phase = archive.Paused }))
 	try("disk full", r, `refused~b is short of | !refused~volume logs`,
 		db(Volume, `volume "logs" { path = "/srv/logs" }`, "rewind {}"), ServerReturns(patch.Estimate{Space: []int64{1, 1}}),
 		Inventory("b 1"), EditInventory("b", func(r *loss.Replica) { r.Disks = make([]loss.Disk, 2) }))
@@ -87,8 +90,8 @@ func TestThePlanAndTheResultOfARewind(t *testing.T) {
 	try("by time", rewindTo(Plan, "1999-12-31T23:00:30Z"), `Plan.Rewind.When=1999-12-31T23:00:00Z | Plan.Order~diverged)`,
 		EditRecorder(func(r *RecorderResponse) { r.Point.Bookmark, r.Point.Diverged = "", true }))
 	try("warnings", r, `Plan.Warnings~damaged: bad block | Plan.Warnings~new inode | Plan.Warnings~b is unreachable`,
-		EditRecorder(func(r *RecorderResponse) { r.Status.Damaged = "bad block" }),
-		ServerReturns(patch.Estimate{Recreated: 1}), Inventory("b"))
+		EditRecorder(func(r *RecorderResponse) { r.Status.Damaged, r.Status.NeedsRepair = "bad block", true }),
+		ServerReturns(patch.Estimate{Recreated: 1}), Down("b"), Inventory("b"))
 	try("no undo", r, `Plan.Risk.Text~cannot be undone`, db(Volume, `rewind { keep = "0s" }`))
 	try("measured", r, `Plan.Forecasts.AtLeastMs=2s | Plan.Forecasts.Text~last rewind took 4 | Plan.Rewind.Number=6`,
 		Sleep(time.Second), Moved("db", "a"), EditService("db", func(s *state.Service) {

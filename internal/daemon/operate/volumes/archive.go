@@ -44,12 +44,36 @@ func (b *Handlers) RewindList(ctx context.Context, q api.RewindQuery) (*api.Arch
 	return out, nil
 }
 
+// checkSiteCaller refuses a node of another site that has no replica of a service.
+func (b *Handlers) checkSiteCaller(from site.Caller, service string) error {
+	if sv, err := b.Points.ArchivedService(service); err != nil || sv.RemoteOf(from.Node, from.Site) == nil {
+		return api.Errorf(api.CodeNotFound, "%s keeps no archive of %s", b.Self, service)
+	}
+	return nil
+}
+
 func (b *Handlers) archiveForSite(ctx context.Context, from site.Caller, q api.RewindQuery) (api.Archive, error) {
-	sv, err := b.Points.ArchivedService(q.Service)
-	if err != nil || sv.RemoteOf(from.Node, from.Site) == nil {
-		return api.Archive{}, api.Errorf(api.CodeNotFound, "%s keeps no archive of %s", b.Self, q.Service)
+	if err := b.checkSiteCaller(from, q.Service); err != nil {
+		return api.Archive{}, err
 	}
 	return b.Points.OwnArchive(ctx, q.Service), nil
+}
+
+// FetchForSite is RewindFetch for a node of another site.
+func (b *Handlers) FetchForSite(ctx context.Context, from site.Caller, q api.ArchiveFetch) (api.ArchiveFetch, error) {
+	if err := b.checkSiteCaller(from, q.Service); err != nil {
+		return api.ArchiveFetch{}, err
+	}
+	return b.RewindFetch(ctx, q)
+}
+
+// RewindFetch passes a request from the recorder of another node to this node's.
+func (b *Handlers) RewindFetch(ctx context.Context, q api.ArchiveFetch) (api.ArchiveFetch, error) {
+	_, err := b.Points.ArchivedHere(ctx, q.Service)
+	if err == nil {
+		q.Data, err = b.Points.Recorder(q.Service).Fetch(ctx, q.Data)
+	}
+	return q, b.Points.RecorderError(ctx, api.PointQuery{Service: q.Service}, err)
 }
 
 // RewindResolve returns the restore point that a query selects on this node.
@@ -192,13 +216,20 @@ func (b *Handlers) RewindOpen(ctx context.Context, r api.OpenRequest) (*api.Open
 
 // RewindClose unmounts what RewindOpen has mounted.
 func (b *Handlers) RewindClose(ctx context.Context, r api.CloseRequest) (api.List[api.OpenSnapshot], error) {
-	if _, err := b.Points.ArchivedHere(ctx, r.Service); err != nil {
+	sv, err := b.Points.ArchivedHere(ctx, r.Service)
+	if err != nil {
 		return nil, err
 	}
-	var out []api.OpenSnapshot
-	if r.Plan {
-		out = slices.DeleteFunc(b.Points.OwnArchive(ctx, r.Service).Snapshots, func(s api.OpenSnapshot) bool { return s.Until.IsZero() || r.ID != "" && s.ID != r.ID })
-	} else {
+	out := slices.DeleteFunc(b.Points.OwnArchive(ctx, r.Service).Snapshots, func(s api.OpenSnapshot) bool { return s.Until.IsZero() || r.ID != "" && s.ID != r.ID })
+	for _, s := range out {
+		if s.Expiring && sv.Rewind.Keep > 0 && !slices.Contains(r.Discard, r.Service) && !b.keptElsewhere(ctx, r.Service, &s.Point) {
+			return nil, api.Refusal("closing the snapshot "+s.ID+" would delete the only copy of its restore point",
+				"only open snapshots keep that restore point on "+b.Self+", and no other node is known to keep it",
+				"first copy what you need with hanode rewind restore; to give it up, add --discard "+r.Service)
+		}
+	}
+	if !r.Plan {
+		out = nil
 		closed, err := b.Points.Recorder(r.Service).Unmount(ctx, r.ID)
 		if err != nil {
 			return nil, b.Points.RecorderError(ctx, api.PointQuery{Service: r.Service}, err)
@@ -211,6 +242,18 @@ func (b *Handlers) RewindClose(ctx context.Context, r api.CloseRequest) (api.Lis
 		return nil, &api.Error{Code: api.CodeNotFound, What: fmt.Sprintf("no snapshot %.60q of %s is open on %s", r.ID, r.Service, b.Self), Do: "hanode rewind list " + r.Service}
 	}
 	return out, nil
+}
+
+// keptElsewhere reports whether an undamaged archive on another node has a restore point.
+func (b *Handlers) keptElsewhere(ctx context.Context, service string, p *api.RestorePoint) bool {
+	all, err := b.Points.Archives(ctx, service)
+	return err == nil && slices.ContainsFunc(all.Nodes, func(a api.Archive) bool {
+		marked := slices.ContainsFunc(a.Bookmarks, func(m api.RestorePoint) bool { return m.Position == p.Position })
+		timed := p.Bookmark == "" && !p.Diverged && slices.ContainsFunc(a.Ranges, func(r api.RestoreRange) bool {
+			return !r.Diverged && !p.Time.Before(r.From.Time) && !p.Time.After(r.Until.Time)
+		})
+		return (a.Node != b.Self || a.Site != "") && a.Damage == "" && (marked || timed)
+	})
 }
 
 // pathIn finds the volume of a path, and splits the path into its names.
