@@ -75,7 +75,7 @@ type OpenSnapshot struct {
 	Purpose  string            `json:"purpose"` // such as "rewind open" or "backup offsite"
 	Writable bool              `json:"writable"`
 	Until    Time              `json:"until"`              // null: until its job ends
-	Expiring bool              `json:"expiring,omitempty"` // the restore point is deleted on this node when the snapshot closes
+	Expiring bool              `json:"expiring,omitempty"` // the restore point expires on this node after the snapshot closes
 }
 
 // RewindQuery asks for the archives of a service.

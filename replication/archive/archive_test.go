@@ -340,3 +340,15 @@ func TestFindFollowsAMovedDirectory(t *testing.T) {
 		t.Errorf("%+v", h)
 	}
 }
+
+func TestFindSeesAWriteWhoseMtimeWasSetBack(t *testing.T) {
+	w, id := withFile(t)
+	was, _ := w.tree.Stat(id)
+	w.overwrite(id, 1)
+	w.do(replication.Op{Kind: replication.SetAttr, ID: id, Valid: replication.ValidMtime, Time: was.Mtime, Off: w.now.UnixNano()})
+	w.must(w.follow())
+	w.a.setPhase(Waiting, "")
+	if h, err := w.a.Find(t.Context(), 1, []string{"file"}, 1); len(h.Changes) == 0 || h.Changes[0].Kind != "modified" {
+		t.Errorf("%+v, %v", h, err)
+	}
+}

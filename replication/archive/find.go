@@ -37,7 +37,7 @@ func (a *Archive) Find(ctx context.Context, volume uint8, path []string, limit i
 		}
 		older.revert(sections)
 		var c Change
-		if c, err = changeOf(older, newer, volume, path); c.Kind != "" {
+		if c, err = changeOf(older, newer, sections, volume, path); c.Kind != "" {
 			if h.More = len(h.Changes) == limit; h.More {
 				break
 			}
@@ -98,7 +98,7 @@ func (s *Snapshot) revert(newestFirst []section) {
 	}
 }
 
-func changeOf(older, newer delta.State, volume uint8, path []string) (Change, error) {
+func changeOf(older, newer delta.State, between []section, volume uint8, path []string) (Change, error) {
 	wasRef, was, err := delta.Lookup(older, volume, path)
 	if err != nil {
 		return Change{}, err
@@ -128,12 +128,19 @@ func changeOf(older, newer delta.State, volume uint8, path []string) (Change, er
 		}
 	case isRef != wasRef:
 		c.Kind = "replaced"
-	case is.Mtime != was.Mtime || is.Size != was.Size || is.Content != was.Content:
+	case is.Mtime != was.Mtime || is.Size != was.Size || is.Content != was.Content || is.Ctime != was.Ctime && overwrites(between, is.Content):
 		c.Kind = "modified"
 	case !is.SameAccess(was) || is.Ctime != was.Ctime:
 		c.Kind = "attributes"
 	}
 	return c, nil
+}
+
+// overwrites reports whether a content has changed in the sections. A program can set the mtime back.
+func overwrites(sections []section, content uint64) bool {
+	return slices.ContainsFunc(sections, func(s section) bool {
+		return slices.ContainsFunc(s.blocks, func(b oldBlock) bool { return b.Content == content })
+	})
 }
 
 // maxDepth limits a path, in case a state is not a tree.

@@ -39,7 +39,7 @@ type Status struct {
 
 	Short string // why restore points expire early
 	Tight string // why they soon may
-	// Expiring is the last delta file that only open snapshots keep, or 0. Their restore points up to it are deleted when they close.
+	// Expiring is the last delta file that only open snapshots keep, or 0. Their restore points up to it expire after they close.
 	Expiring uint64
 
 	Damaged     string // what the scrub or a read has found, and what became of it

@@ -85,7 +85,7 @@ func archiveDetails(w io.Writer, a *api.Archive, o Options) {
 			text += ", until " + o.zoned(s.Until)
 		}
 		if s.Expiring {
-			text += "; its restore point is deleted when it closes"
+			text += "; its restore point expires after it closes"
 		}
 		line("snapshot", text)
 	}
