@@ -78,7 +78,7 @@ func (a *Archive) offer(ctx context.Context, begin bool) (out Fetched, err error
 func (a *Archive) readExport(q Fetch) (data []byte, err error) {
 	found, ok := a.exports.Load(q.Export)
 	if !ok {
-		return nil, errors.New("the copy was interrupted")
+		return nil, errors.New("the transfer was interrupted")
 	}
 	e := found.(*export)
 	e.idle.Reset(exportIdle)
@@ -232,7 +232,7 @@ func (a *Archive) receive(fetch func(Fetch) ([]byte, error)) error {
 			return err
 		}
 		if n, err := a.heal(page, data); n != len(page) {
-			return errors.Join(errors.New("the copy is incomplete"), err)
+			return errors.Join(errors.New("the transfer is incomplete"), err)
 		}
 	}
 	return errors.Join(err, syncFS(a.cfg.Dir))

@@ -70,6 +70,7 @@ func TestARewindRestoresABookmarkAndCanBeUndone(t *testing.T) {
 		a.wantContent("data/tree/f", "new")
 
 		b.must(json.NewEncoder(control).Encode(recorder.Config{Limits: archive.Limits{Keep: time.Hour, MinFree: 1 << 60}}))
+		defer json.NewEncoder(control).Encode(recorder.Config{Limits: archive.Limits{MinFree: 1}}) // for its last flush
 		b.until("it pauses", func() bool { st, _ := client.Status(b.Context()); return st.Phase == archive.Paused })
 		a.write("f", "unrecorded")
 		b.facts.Rewind.NoUndo = true

@@ -336,16 +336,21 @@ func (k *archiveKeeper) note(st *recorder.Status, err error) {
 			k.recorded = time.Now()
 			k.Clear(alarm.RewindGap, k.service)
 		}
-		report := func(kind *alarm.Kind, why string) {
-			if why == "" {
-				k.Clear(kind, k.service)
-			} else {
-				k.Raise(kind, k.service, node, why)
-			}
+		if st.Tight == "" {
+			k.Clear(alarm.RewindSpace, k.service)
+		} else {
+			k.Raise(alarm.RewindSpace, k.service, node, st.Tight)
 		}
-		report(alarm.RewindSpace, st.Tight)
-		report(alarm.RewindShort, st.Short)
-		report(alarm.RewindDamaged, st.Damaged)
+		if st.Short == "" {
+			k.Clear(alarm.RewindShort, k.service)
+		} else {
+			k.Raise(alarm.RewindShort, k.service, node, st.Short)
+		}
+		if st.Damaged == "" {
+			k.Clear(alarm.RewindDamaged, k.service)
+		} else {
+			k.Raise(alarm.RewindDamaged, k.service, node, st.Damaged)
+		}
 		if st.NeedsRepair {
 			select {
 			case k.damaged <- st.Findings:
