@@ -130,7 +130,7 @@ func volumeOrderCmd(e *env, action, short, long string) *cobra.Command {
 	switch action {
 	case api.VolumeResync, api.VolumeReplace, api.VolumeDisconnect, api.VolumeConnect:
 		cmd.Use, cmd.Args, cmd.Example = action+" SERVICE", cli.Args("SERVICE"), "  hanode volume "+action+" db --node b"
-		cmd.Long += "\n\nThe command applies to all volumes of the service. If there is only one, you can write SERVICE/VOLUME."
+		cmd.Long += "\n\nThe command applies to all volumes of the service. SERVICE/VOLUME is accepted too, unless it would discard data in another volume."
 	}
 	whose := "`NODE` of the replica (default: the node that receives the command)"
 	if action == api.VolumeVerify {

@@ -21,16 +21,17 @@ func (b *Handlers) checkScope(ctx context.Context, r *api.VolumeRequest, d *stat
 	}
 	what := fmt.Sprintf("volume %s of %s/%s refused", strings.ReplaceAll(r.Action, "-", " "), r.Service, r.Volume)
 	switch r.Action {
-	case api.VolumeResync, api.VolumeReplace, api.VolumeDisconnect:
-		if len(d.Spec.Volumes) == 1 {
+	case api.VolumeResync, api.VolumeReplace:
+		// Released versions require a volume's name. Without --discard, the loss rule proves that no volume loses anything.
+		if len(d.Spec.Volumes) == 1 || !slices.Contains(r.Discard, r.Service) {
 			return nil
 		}
 		command := "hanode volume " + r.Action + " " + r.Service
 		if r.Node != "" {
 			command += " --node " + r.Node
 		}
-		return commit.Refused(what, fmt.Sprintf("the command would affect all volumes of %s (%s), because they share one journal and one replication stream",
-			r.Service, strings.Join(cluster.VolumeNames(d.Spec.Volumes), ", ")), "to apply it to all of them, run "+command)
+		return commit.Refused(what, fmt.Sprintf("the command would discard data in all volumes of %s (%s), because they share one journal and one replication stream",
+			r.Service, strings.Join(cluster.VolumeNames(d.Spec.Volumes), ", ")), "to apply it to all of them, run "+command+" --discard "+r.Service)
 	case api.VolumeDiscard:
 		if r.Node == "" || r.Node == d.Self {
 			return nil

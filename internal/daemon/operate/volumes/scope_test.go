@@ -10,10 +10,12 @@ import (
 	"github.com/hanode/hanode/replication/journal/disk"
 )
 
-func TestCommandsForAWholeReplicaRefuseOneOfSeveralVolumes(t *testing.T) {
-	for _, name := range []string{api.VolumeResync, api.VolumeReplace, api.VolumeDisconnect} {
+func TestNamingOneVolumeNeverDiscardsAWholeReplica(t *testing.T) {
+	for _, name := range []string{api.VolumeResync, api.VolumeReplace} {
 		try := action(t, name, bAnswers(api.VolumeAnswer{Text: []string{"done"}}))
 		r := request{Volume: "data", Node: "b"}
+		try(name+" without loss", r, `Text=done`, db(files, logs))
+		r.Discard = []string{"db"}
 		try(name+" of one of two", r, `refused~(data, logs)*hanode volume `+name+` db --node b`, db(files, logs))
 		try(name+" of the only one", r, `Text=done`, db(files))
 		try(name+" of all", request{Node: "b"}, `Text=done`, db(files, logs))
