@@ -41,8 +41,8 @@ func (s *Stamp) Limit(booted int64, ordered bool) int64 {
 	switch {
 	case !s.Running:
 		return s.At
-	case !ordered:
-		return s.At + int64(stampWriteback)
+	case !ordered: // the durable stamp can be from before a long idle period
+		return max(s.At+int64(stampWriteback), booted)
 	}
 	return max(s.At+int64(stampMargin), min(booted, s.At+int64(stampWriteback)))
 }

@@ -16,6 +16,7 @@ func TestTheLimitOfAStamp(t *testing.T) {
 		"crashed":                   {running, 0, true, at + 250e6},
 		"rebooted":                  {running, at + 30e9, true, at + 30e9},
 		"rescue system in between":  {running, at + 3600e9, true, at + 120e9},
+		"no journal, long idle":     {running, at + 3600e9, false, at + 3600e9},
 		"no journal":                {running, 0, false, at + 120e9},
 	} {
 		if got := c.stamp.Limit(c.booted, c.ordered); got != c.want {

@@ -112,7 +112,7 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 	if w.mine, err = take(first.Backing); err != nil {
 		return ready, err
 	}
-	unprotected, err := w.protectBackings(ready.Made)
+	unprotected, err := w.protectBackings(ready.Made, set)
 	if err != nil {
 		return ready, err
 	}
@@ -165,7 +165,7 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 	ready.Warnings = append(ready.Warnings, warnings...)
 	w.noteAdopted(&st)
 	suspect := w.openIntent(&st)
-	st.Whole, st.Stamped = false, s.stamped()
+	st.Whole, st.Stamped = false, s.stamped(&st)
 	st.Distrusted, st.Why = withRealPaths(st.Distrusted), withRealPaths(st.Why)
 	if err := w.store(st); err != nil { // before anything is changed: this boot, and not ended in good order
 		return ready, err

@@ -99,7 +99,7 @@ func (s *Start) restoreHeaders() error {
 			_, err := os.Lstat(filepath.Join(v.Backing, name))
 			return errors.Is(err, os.ErrNotExist)
 		}
-		if !slices.Contains(st.Stamped, v.Name) || !lacks("header") || lacks("tree") || !lacks("header.deleting") || !lacks("adopting") {
+		if !slices.Contains(st.Stamped, v.Name) || !slices.Contains(namesOf(st.Volumes), v.Name) || !lacks("header") || lacks("tree") || !lacks("header.deleting") || !lacks("adopting") {
 			continue
 		}
 		if err := s.distrustChanged(&st, i, "its file `header` was deleted"); err != nil {
@@ -113,7 +113,7 @@ func (s *Start) restoreHeaders() error {
 }
 
 // protectBackings write-protects the directories, and inspects those that have been without protection.
-func (w *works) protectBackings(made bool) (warnings []string, _ error) {
+func (w *works) protectBackings(made bool, set volumeSet) (warnings []string, _ error) {
 	s := &w.start
 	if !s.Protect {
 		return nil, nil
@@ -122,9 +122,10 @@ func (w *works) protectBackings(made bool) (warnings []string, _ error) {
 	if err != nil && !errors.Is(err, journal.ErrNoState) {
 		return nil, err
 	}
-	if made { // the replica is empty or inconsistent
-		st.Stamped = nil
-	}
+	// A directory that was just created has nothing to compare. If made is set, the replica is empty or inconsistent.
+	st.Stamped = slices.DeleteFunc(st.Stamped, func(name string) bool {
+		return made || slices.Contains(set.added, name) && !slices.Contains(set.found, name)
+	})
 	for i := range s.Volumes {
 		v := &s.Volumes[i]
 		intact, err := tree.StayedProtected(v.Backing, w.protected[i] != nil)
@@ -147,12 +148,12 @@ func (w *works) protectBackings(made bool) (warnings []string, _ error) {
 	return warnings, nil
 }
 
-// stamped returns State.Stamped for a replica that has passed protectBackings.
-func (s *Start) stamped() []string {
+// stamped returns State.Stamped for a replica that has passed protectBackings. Removed volumes stay listed, because they can return.
+func (s *Start) stamped(st *journal.State) []string {
 	if !s.Protect {
 		return nil
 	}
-	return cluster.VolumeNames(s.Volumes)
+	return slices.Compact(slices.Sorted(slices.Values(append(cluster.VolumeNames(s.Volumes), st.Stamped...))))
 }
 
 // inspectFiles distrusts the replica if another program has changed a volume since its stamp, and renews the stamp.

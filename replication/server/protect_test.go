@@ -153,3 +153,21 @@ func TestARestoredIndexIsIgnored(t *testing.T) {
 		wantEqual(b, "known files", b.b.open().trees[0].Count(), 2)
 	})
 }
+
+func TestAReturningVolumeIsCheckedForChanges(t *testing.T) {
+	for script, want := range map[string]string{"true": "", "rm -r ../logs": "", "touch ../logs/tree/new": "another program changed"} {
+		simulateProtected(t, func(b *testbed) {
+			reopen := func(volumes ...string) {
+				b.a.setVolumes(volumes...)
+				b.a.open().kill()
+				b.must(Unprotect([]string{b.a.path("logs")}))
+				b.a.stopDaemon()
+			}
+			reopen("data", "logs")
+			reopen("data")
+			b.must(b.a.job(script))
+			reopen("data", "logs")
+			wantText(b, b.a.ready.Distrusted, want)
+		})
+	}
+}
