@@ -79,6 +79,7 @@ func (p *proc) followAgent(r *run, endTurn func()) {
 	defer a.abort()
 	defer a.output.Close()
 	release := claimResources(p.s.cfg.Service)
+	defer ocf.Claim(p.s.cfg.Service, new(p.spec))()
 	failure := a.start()
 	endTurn()
 	if failure == "" && a.wanted.Err() == nil {

@@ -31,7 +31,7 @@ func Sweep(ctx context.Context, sv *cluster.ServiceSpec, parent *cgroup.Group, m
 		probe := ocf.Probe(ctx, sv, p, parent)
 		cannotRun := probe.Code.Recovery() != ocf.Soft
 		// A server cannot have started without its files. A lasting effect needs no files to remain.
-		if probe.Stopped() || cannotRun && sv.PreparesFor(p.Name) && p.AgentClass().Effect == cluster.EffectProcesses {
+		if probe.Stopped() || ocf.Ambiguous(sv.Name, p) || cannotRun && sv.PreparesFor(p.Name) && p.AgentClass().Effect == cluster.EffectProcesses {
 			continue
 		}
 		s := Stray{p.Name, probe, probe}

@@ -63,3 +63,13 @@ func TestASweepNeverStopsWhatTheSupervisorStarts(t *testing.T) {
 	}
 	a.wantActions("probe stop hangs probe start")
 }
+
+func TestASweepLeavesTheResourceOfAnotherServiceAlone(t *testing.T) {
+	a, sv := newSweepWorld(t, "processes")
+	a.start(Active)
+	sv.Name += "-other"
+	a.replace("monitor", "exit 0")
+	if strays, ok := Sweep(t.Context(), sv, nil, func() bool { return true }); !ok || len(strays) > 0 || strings.Contains(a.read("actions"), "stop") {
+		t.Errorf("strays %v after the actions %q", strays, a.read("actions"))
+	}
+}

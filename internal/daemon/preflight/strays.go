@@ -35,7 +35,7 @@ func (b *Checker) probeNewAgents(ctx context.Context, next, now *cluster.Spec, i
 				inForce = append(inForce, &old.Processes[i])
 			}
 		}
-		for _, p := range sv.ExclusiveAgents() {
+		for _, p := range ocf.Unambiguous(sv.Name, sv.ExclusiveAgents()) {
 			known := slices.ContainsFunc(inForce, func(q *cluster.ProcessSpec) bool { return p.OCF == q.OCF && maps.Equal(p.Params, q.Params) })
 			if known || ocf.Classify(p.OCF, p.Params, p.AllowUnfenced).Refused != "" {
 				continue
@@ -62,7 +62,7 @@ func (b *Checker) probeShared(ctx context.Context, service string) error {
 	if sv == nil {
 		return nil // apply has just probed it
 	}
-	if err := residue.FindActive(ctx, sv, sv.PersistentProcesses(), b.agentGroup); errors.Is(err, residue.ErrForeign) {
+	if err := residue.FindActive(ctx, sv, ocf.Unambiguous(sv.Name, sv.PersistentProcesses()), b.agentGroup); errors.Is(err, residue.ErrForeign) {
 		return err
 	}
 	return nil

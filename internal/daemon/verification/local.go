@@ -14,6 +14,7 @@ import (
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/failover/residue"
 	"github.com/hanode/hanode/failover/supervise/launch"
+	"github.com/hanode/hanode/failover/supervise/ocf"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/platform"
 	"github.com/hanode/hanode/internal/daemon/preflight"
@@ -86,7 +87,7 @@ func (v *Verifier) collect(ctx context.Context, r api.VerifyFactsRequest) *verif
 	collected := make(chan *verify.Node, 1)
 	go func() { collected <- v.machine.Collect(ctx, request) }()
 	for i, sv := range request.Services {
-		if agents := sv.Spec.ExclusiveAgents(); len(agents) > 0 && !sv.Active && !r.BeforeMove && sv.Unready.Value == "" {
+		if agents := ocf.Unambiguous(sv.Spec.Name, sv.Spec.ExclusiveAgents()); len(agents) > 0 && !sv.Active && !r.BeforeMove && sv.Unready.Value == "" {
 			probes.Go(func() error { // the readiness test knows only the last periodic probe
 				active[i] = residue.FindActive(ctx, sv.Spec, agents, v.AgentGroup)
 				return nil
