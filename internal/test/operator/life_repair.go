@@ -73,7 +73,7 @@ func (l *life) obstacle() (what string, undo func()) {
 
 var (
 	listFirstPattern = regexp.MustCompile(`list\s+(\w+)\s+first`)
-	releasePattern   = regexp.MustCompile(`hanode volume release ` + service + `/(\w+) --to DIR on (\w+)`)
+	releasePattern   = regexp.MustCompile(` on (\w+): error: .*?hanode volume release ` + service + `/(\w+)`)
 )
 
 // insist applies a spec, and follows the remedies of its refusals. A discard gives up no write here, because the
@@ -91,7 +91,7 @@ func (l *life) insist(next lifeSpec) {
 			}
 		}
 		if first == nil || circular {
-			if !circular || !l.release(res.Stderr) {
+			if len(commandsIn(string(res.Stderr))) > 0 || !l.release(res.Stderr) {
 				l.followRefusal(res.Stderr)
 			}
 			return
@@ -104,8 +104,8 @@ func (l *life) insist(next lifeSpec) {
 // release turns an added adopted volume into a plain directory again, if a refusal suggests that.
 func (l *life) release(text []byte) bool {
 	m := releasePattern.FindStringSubmatch(unwrap(string(text)))
-	if m == nil || len(l.applied.volumes) == 0 || len(l.adopted) == 0 || l.adopted[0].name != m[1] ||
-		l.command(l.machine(m[2]), "volume", "release", service+"/"+m[1], "--to", mountPoint(m[1])).Exit != 0 {
+	if m == nil || len(l.applied.volumes) == 0 || len(l.adopted) == 0 || l.adopted[0].name != m[2] ||
+		l.command(l.machine(m[1]), "volume", "release", service+"/"+m[2], "--to", mountPoint(m[2])).Exit != 0 {
 		return false
 	}
 	l.removed, l.adopted = append(l.removed, l.adopted[0]), l.adopted[1:]
@@ -126,8 +126,11 @@ func (l *life) followStatus() {
 		if json.Unmarshal(l.exec(m, "status", "--json").Stdout, &st) != nil || len(st.Services) == 0 {
 			continue
 		}
-		if r := st.Services[0].Remedy; r != nil && len(r.VerifyOff) == 0 {
-			if l.show(m, "status"); l.runRemedy(l.machine(r.Node), r.Command[1:]) {
+		if r := st.Services[0].Remedy; r != nil && !slices.Contains(r.VerifyOff, r.Node) {
+			l.show(m, "status")
+			l.powerOff(l.all(func(m *machine) bool { return slices.Contains(r.VerifyOff, m.name) })...)
+			done := l.runRemedy(l.machine(r.Node), r.Command[1:])
+			if l.endFaults(); done {
 				return
 			}
 		}

@@ -286,7 +286,7 @@ func (l *life) force(*machine) {
 	l.healNetwork()
 	l.powerOn(l.all(func(m *machine) bool { return m != old })...)
 	l.within(patience/4, time.Second, func() bool {
-		return l.serves(3*time.Second) || l.command(to, "force", service, "--to", to.name, "--accept-loss").Exit == 0
+		return l.serves(3*time.Second) || l.command(to, "force", service, "--to", to.name, "--accept-loss", declaration, old.name).Exit == 0
 	})
 }
 
