@@ -74,7 +74,10 @@ func (l *life) stopDaemons(machines ...*machine) bool {
 		})
 		return len(machines) == 0
 	})
-	l.powerOff(machines...)
+	if len(machines) > 0 {
+		l.note("the daemons on %s have not exited", list(machines))
+		l.powerCut(machines...)
+	}
 	return len(machines) == 0
 }
 

@@ -75,7 +75,7 @@ func TestFixedSeeds(t *testing.T) {
 // TestFixedLifecycleSeeds begins with the seeds that find faults in release b047245f. The others add further kinds of steps.
 func TestFixedLifecycleSeeds(t *testing.T) {
 	tier.Cluster(t)
-	totals := runAndJudge(t, Config{Seeds: []uint64{102938, 100001, 100010, 101167, 100058, 100069, 100316, 100113, 100116, 100114}, Episodes: 1, Parallel: 5})
+	totals := runAndJudge(t, Config{Seeds: []uint64{102938, 100001, 100010, 101167, 100058, 100790, 100316, 100113, 100116, 100114}, Episodes: 1, Parallel: 5})
 	for _, claim := range []string{claimAccounted, claimUpToDate, claimLabel, claimRewind, claimBackup, claimShutdown, "command: force: done"} {
 		if totals[claim] == 0 {
 			t.Errorf("no scenario checked %s. The judge may no longer understand the product's output", claim)

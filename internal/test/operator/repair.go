@@ -74,9 +74,10 @@ func (s *scenario) rebuild(up bool) {
 		s.relink()
 	}
 	for _, m := range s.all(func(m *machine) bool { return m.diskLost && m.replica() }) {
-		if s.repairVolume("replace", m, true); m.diskLost && !up {
-			s.replaceInSync(m)
-		}
+		s.repairVolume("replace", m, true)
+	}
+	if !up && len(s.judge.owed()) == 0 {
+		s.recreate()
 	}
 	full := s.spec
 	full.nodes, full.remote, full.remoteNodes = names(s.nodesAt(full.home)), s.linked, nil
@@ -91,13 +92,40 @@ func (s *scenario) rebuild(up bool) {
 	}
 }
 
-// replaceInSync follows the refusal of "volume replace" for a lost disk that the cluster still records as in sync.
-func (s *scenario) replaceInSync(m *machine) {
-	for _, how := range []string{"disconnect", "replace", "connect"} {
-		c := command{on: m, args: []string{"volume", how, service, "--node", m.name}, discards: []*machine{m}, gentle: true, confirm: true}
-		if s.run(c) && how == "replace" {
-			m.diskLost = false
+// recreate follows the refusal of "volume replace" and the manual after the loss of all replicas. The backup is empty.
+func (s *scenario) recreate() {
+	if local := s.spec; local.remote { // a service with a second site cannot be removed
+		local.remote = false
+		far := s.nodesAt(s.other(local.home))
+		if !s.run(command{on: s.console(local.home), args: []string{"apply", s.specFile(s.specText(local))}, discards: far, removes: true, gentle: true, confirm: true}) {
+			return
 		}
+		s.spec = local
+	}
+	on, args := s.console(s.spec.home), []string{"apply", s.specFile(clusterBlock), "--remove", service, "--yes"}
+	if hasGroup(s.Seed) {
+		args = append(args, "--remove", frontEnd)
+	}
+	if on == nil || !s.counted("apply", s.show(on, args...).Exit) {
+		return
+	}
+	s.letRun(noticeTime)
+	for _, m := range s.runningAt(s.spec.home) {
+		for i, name := range append([]string{"data"}, s.spec.extra...) {
+			path := extraPrefix + name
+			if i == 0 {
+				path = volumePath
+			}
+			s.shell(m, `mkdir -p "$0"`, path)
+			s.counted("volume adopt", s.show(m, "volume", "adopt", service+"/"+name, "--from", path, "--yes").Exit)
+			if m.name != s.spec.nodes[0] {
+				s.counted("volume release", s.show(m, "volume", "release", service+"/"+name, "--yes").Exit)
+			}
+		}
+		m.diskLost = false
+	}
+	if s.apply(s.spec, true) {
+		s.count("remedy: recreate the service")
 	}
 }
 
