@@ -38,7 +38,7 @@ type Config struct {
 	uptime     func() time.Duration
 	space      func() (free, total int64, err error)
 	flushBytes int64
-	step       func(name string) error // is called after each step of a flush
+	step       func(name string) error // is called at each step that a test can make fail
 }
 
 // Limits are the settings that can change while the recorder runs.
@@ -82,10 +82,11 @@ type state struct {
 
 	NextFile, NextContent uint64
 	MirrorBytes           int64
-	Running, Scrubbed     time.Duration // running time of the recorder: in total, and at the last scrub
-	Damaged               string        // how the mirror differed from the replica
-	LostUntil             time.Duration `json:",omitempty"` // running time at which the restore points that damage took would have expired
-	Legacy                *legacyRange  `json:",omitempty"`
+	Running, Scrubbed     time.Duration  // running time of the recorder: in total, and at the last scrub
+	Damaged               string         // how the mirror differed from the replica
+	LostUntil             time.Duration  `json:",omitempty"` // running time at which the restore points that damage took would have expired
+	Pressure              delta.Pressure `json:",omitzero"`
+	Legacy                *legacyRange   `json:",omitempty"`
 }
 
 // removedVolume is a volume that older restore points still contain.
@@ -139,6 +140,9 @@ const (
 	deltasName   = "deltas"
 	damagedName  = "damaged"
 	incomingName = "incoming"
+
+	verifiedName   = incomingName + "/verified" // the meta of a copy that is complete and has to be installed
+	unusedMetaName = deltasName + "/meta"       // meta while the archive is being created or deleted
 )
 
 func marker(service string) string { return "hanode rewind archive 1\nservice " + service + "\n" }
@@ -171,7 +175,8 @@ func Delete(dir, service string) error {
 	if exists, _ := CheckDir(dir, service); !exists {
 		return nil
 	}
-	if err := errors.Join(deleteContent(dir), os.RemoveAll(filepath.Join(dir, damagedName)), os.RemoveAll(filepath.Join(dir, incomingName))); err != nil {
+	a := &Archive{cfg: Config{Dir: dir}}
+	if err := errors.Join(a.remove(verifiedName), a.deleteContent(), a.remove(damagedName), a.remove(incomingName)); err != nil {
 		return err
 	}
 	if err := os.Remove(filepath.Join(dir, markerName)); err != nil {
@@ -182,13 +187,31 @@ func Delete(dir, service string) error {
 }
 
 // deleteContent begins with meta, without which the next start discards the rest.
-func deleteContent(dir string) error {
-	for _, name := range []string{metaName, deltasName, dataName} {
-		if err := errors.Join(os.RemoveAll(filepath.Join(dir, name)), syncDir(dir)); err != nil {
+func (a *Archive) deleteContent() error {
+	os.Rename(a.path(metaName), a.path(unusedMetaName)) // a failure must not keep the disk full
+	for _, name := range []string{metaName, dataName, deltasName} {
+		if err := a.remove(name); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// remove durably deletes a file or directory of the archive.
+func (a *Archive) remove(name string) error {
+	return errors.Join(os.RemoveAll(a.path(name)), syncDir(a.cfg.Dir), a.step("remove"))
+}
+
+// diskUsage returns the space that the files in a directory take, as far as it can be read.
+func diskUsage(dir string) (bytes int64) {
+	filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error {
+		var st unix.Stat_t
+		if unix.Lstat(path, &st) == nil {
+			bytes += st.Blocks * 512
+		}
+		return nil
+	})
+	return bytes
 }
 
 func claim(dir, service string) error {
@@ -212,7 +235,7 @@ func claim(dir, service string) error {
 	return errors.Join(err, f.Sync(), f.Close(), syncDir(dir), syncDir(filepath.Dir(dir)))
 }
 
-// Open opens an archive, or creates it. It rolls back a flush that was interrupted.
+// Open opens an archive, or creates it. It rolls back an interrupted flush, and finishes installing a verified copy.
 func Open(cfg Config) (*Archive, error) {
 	if cfg.now == nil {
 		began := time.Now()
@@ -232,7 +255,10 @@ func Open(cfg Config) (*Archive, error) {
 			a.savedReport = string(report)
 			a.damage.add(a.savedReport)
 		}
-		err = errors.Join(os.RemoveAll(a.path(incomingName)), a.load())
+		err = a.finishSwap()
+	}
+	if err == nil {
+		err = a.load()
 	}
 	if err != nil {
 		a.mirror.close()
@@ -251,12 +277,14 @@ func (a *Archive) deltaPath(no uint64) string {
 // createMeta starts an empty archive. The file gets its name only when it is complete.
 func (a *Archive) createMeta() error {
 	st := state{NextFile: 1, NextContent: 1}
-	if contents, _ := os.ReadDir(a.path(dataName)); len(contents) > 0 {
+	temporary := a.path(unusedMetaName)
+	_, err := os.Stat(temporary)
+	deliberate := err == nil
+	if contents, _ := os.ReadDir(a.path(dataName)); len(contents) > 0 && !deliberate {
 		a.damage.add(a.path(metaName) + " is missing, so all restore points were deleted")
 		st.LostUntil = a.cfg.Limits.Keep
 	}
-	temporary := filepath.Join(a.path(deltasName), metaName)
-	if err := errors.Join(deleteContent(a.cfg.Dir), os.Mkdir(a.path(dataName), 0o700), os.Mkdir(a.path(deltasName), 0o700)); err != nil {
+	if err := errors.Join(a.deleteContent(), os.Mkdir(a.path(dataName), 0o700), os.Mkdir(a.path(deltasName), 0o700)); err != nil {
 		return err
 	}
 	db, err := bolt.Open(temporary, 0o600, nil)
@@ -316,7 +344,7 @@ func (a *Archive) readMeta() error {
 	return err
 }
 
-// load succeeds with a damaged meta. The archive then has no restore points, and changes no file until it is repaired.
+// load succeeds with a damaged meta. The archive then has no restore points, and changes no file until it is repaired or reset.
 func (a *Archive) load() error {
 	if _, err := os.Stat(a.path(metaName)); errors.Is(err, fs.ErrNotExist) {
 		if err := a.createMeta(); err != nil {
@@ -326,6 +354,8 @@ func (a *Archive) load() error {
 	err := a.readMeta()
 	if err != nil {
 		a.st, a.files, a.points, a.historyBytes = state{}, nil, nil, 0
+		// The sizes decide whether deleting the archive would save a volume from a full disk.
+		a.st.MirrorBytes, a.historyBytes = diskUsage(a.path(dataName)), diskUsage(a.path(deltasName))
 	}
 	a.savedPoints, a.flushed, a.board.stale = len(a.points), a.st.Running, true
 	a.pending = newPending(&a.reader, a.st.NextContent)
@@ -363,16 +393,20 @@ func (a *Archive) load() error {
 func (a *Archive) reset(why string) error {
 	a.cfg.Log.Warn("deleting the archive", "why", why)
 	a.closeSnapshots(errors.New("the archive was deleted because "+why), func(*Snapshot) bool { return true })
-	return a.replace(func() error { return nil })
+	return a.replace(a.deleteContent)
 }
 
-// replace deletes the files of the archive, and loads those that fill provides. mu is held, and no snapshot is open.
-func (a *Archive) replace(fill func() error) error {
+// replace closes the files of the archive, and loads those that change leaves. mu is held, and no snapshot is open.
+func (a *Archive) replace(change func() error) error {
 	a.resets++
 	a.reader.closeFiles()
 	a.mirror.close()
 	a.damage.replaced()
-	if err := errors.Join(deleteContent(a.cfg.Dir), fill(), a.load()); err != nil {
+	err := change()
+	if err == nil {
+		err = a.load()
+	}
+	if err != nil {
 		a.broken = fmt.Errorf("cannot recreate the archive in %s: %w", a.cfg.Dir, err)
 	}
 	return a.broken

@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -110,8 +112,11 @@ func (a *Archive) readExport(q Fetch) (data []byte, err error) {
 // offerLag is how far behind another recorder may be. Those seconds are recorded again from the journal.
 const offerLag = 5
 
-// mayReplace returns why the offered archive cannot take the place of this one. mu is held.
-func (a *Archive) mayReplace(o *Offer) error {
+// mayReplace returns why the archive that was offered at the given time cannot take the place of this one. mu is held.
+func (a *Archive) mayReplace(o *Offer, at time.Time) error {
+	if a.broken != nil {
+		return a.broken
+	}
 	if len(a.snapshots) > 0 {
 		return errors.New("the whole archive has to be replaced, but a snapshot is open on this node")
 	}
@@ -122,10 +127,10 @@ func (a *Archive) mayReplace(o *Offer) error {
 	if !related || fork < min(a.st.Pos.Seq, o.Last.Seq) || !slices.Equal(a.st.Volumes, o.Volumes) {
 		return errors.New("its archive has another history")
 	}
-	if p := a.points.FirstMissing(o.Ranges, o.Bookmarks, a.cfg.now().Unix()-offerLag); p != nil {
+	if p := a.points.FirstMissing(o.Ranges, o.Bookmarks, at.Unix()-offerLag); p != nil {
 		return fmt.Errorf("a copy of its archive would lose the restore point at %s", delta.FormatTime(p.Found().Time))
 	}
-	if t := a.timeline(); len(t) > 0 && o.First.Compare(t[0].Pos) >= 0 && len(a.damage.list()) == 0 && a.damage.frozen() == nil {
+	if t := a.timeline(); len(t) > 0 && o.First.Compare(t[0].Pos) >= 0 && len(a.damage.list()) == 0 && a.damage.frozen() == nil && a.damage.unreadableIndex() == 0 {
 		return errors.New("it does not have the deleted restore points")
 	}
 	return nil
@@ -139,7 +144,7 @@ func (a *Archive) withOffer(p Peer, use func(*Offer) error) error {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if err := a.mayReplace(&got.Offer); err != nil {
+	if err := a.mayReplace(&got.Offer, a.cfg.now()); err != nil {
 		return err
 	}
 	return use(&got.Offer)
@@ -157,6 +162,7 @@ func (a *Archive) copyFrom(ctx context.Context, p Peer) error {
 	if err := a.withOffer(p, func(o *Offer) error { return a.checkCopySpace(o.Bytes) }); err != nil {
 		return err
 	}
+	began := a.cfg.now()
 	begun, err := p.Fetch(Fetch{Begin: true})
 	if err != nil {
 		return err
@@ -164,7 +170,12 @@ func (a *Archive) copyFrom(ctx context.Context, p Peer) error {
 	defer p.Fetch(Fetch{Export: begun.Export})
 	a.damage.with(func() { a.damage.outcome = "It is being replaced with a copy from " + p.Name })
 	incoming := &Archive{cfg: Config{Dir: a.path(incomingName)}, damage: damage{log: slog.New(slog.DiscardHandler), blocks: map[summedBlock]bool{}}}
-	defer os.RemoveAll(incoming.cfg.Dir)
+	swapping := false
+	defer func() {
+		if !swapping { // otherwise it may be the only copy
+			os.RemoveAll(incoming.cfg.Dir)
+		}
+	}()
 	err = incoming.receive(func(q Fetch) ([]byte, error) {
 		q.Export = begun.Export
 		got, err := p.Fetch(q)
@@ -173,15 +184,23 @@ func (a *Archive) copyFrom(ctx context.Context, p Peer) error {
 	if err != nil {
 		return err
 	}
-	return a.withOffer(p, func(*Offer) error {
+	return a.withOffer(p, func(fresh *Offer) error {
+		// The copy ends where the export began. Backups may set their bookmarks more often than a copy can finish.
+		for _, b := range fresh.Bookmarks {
+			if slices.Contains(a.cfg.Limits.Routine, b.Bookmark) {
+				begun.Offer.Bookmarks = append(begun.Offer.Bookmarks, b)
+			}
+		}
+		if err := a.mayReplace(&begun.Offer, began); err != nil {
+			return err
+		}
 		was := a.st
 		err := a.replace(func() error {
-			for _, name := range []string{dataName, deltasName, metaName} {
-				if err := errors.Join(os.Rename(incoming.path(name), a.path(name)), syncDir(a.cfg.Dir)); err != nil {
-					return err
-				}
+			if err := os.Rename(incoming.path(metaName), a.path(verifiedName)); err != nil {
+				return err
 			}
-			return nil
+			swapping = true
+			return a.finishSwap()
 		})
 		if err != nil {
 			return err
@@ -191,6 +210,39 @@ func (a *Archive) copyFrom(ctx context.Context, p Peer) error {
 		a.publish()
 		return a.commit()
 	})
+}
+
+// finishSwap installs a verified copy, or deletes an incomplete one. It can be repeated after a crash at any step.
+func (a *Archive) finishSwap() error {
+	incoming := a.path(incomingName)
+	if _, err := os.Stat(a.path(verifiedName)); errors.Is(err, fs.ErrNotExist) {
+		return os.RemoveAll(incoming)
+	} else if err := errors.Join(err, syncDir(incoming)); err != nil {
+		return err
+	}
+	if err := a.remove(metaName); err != nil {
+		return err
+	}
+	for _, name := range []string{dataName, deltasName, metaName} {
+		from := filepath.Join(incoming, name)
+		if name == metaName {
+			from = a.path(verifiedName)
+		}
+		_, err := os.Stat(from)
+		if errors.Is(err, fs.ErrNotExist) { // already moved
+			continue
+		}
+		if err == nil {
+			err = a.remove(name)
+		}
+		if err == nil {
+			err = errors.Join(os.Rename(from, a.path(name)), syncDir(a.cfg.Dir), syncDir(incoming))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return os.RemoveAll(incoming)
 }
 
 // receive fills an empty directory from an export, and verifies everything.

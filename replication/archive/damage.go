@@ -3,6 +3,7 @@ package archive
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"maps"
 	"os"
@@ -30,12 +31,13 @@ type damage struct {
 	blocks   map[summedBlock]bool
 	overflow bool
 	meta     error
-	scrub    bool // a scrub is due, to find the extent of the damage
+	index    uint64 // the newest delta file whose index the disk failed to read, or 0
+	scrub    bool   // a scrub is due, to find the extent of the damage
 }
 
 // noteLocked records a finding. mu is held.
 func (d *damage) noteLocked(what string) {
-	if d.report == "" || d.outcome != "" && len(d.blocks) == 0 {
+	if d.report == "" || d.outcome != "" && len(d.blocks) == 0 && d.index == 0 {
 		d.log.Error("the archive is damaged", "err", what)
 		d.report, d.outcome, d.scrub = what, "", true
 	}
@@ -95,12 +97,28 @@ func (d *damage) list() (out []summedBlock) {
 func (d *damage) forget(b summedBlock) { d.with(func() { delete(d.blocks, b) }) }
 
 // replaced is for an archive whose files are all new.
-func (d *damage) replaced() { d.with(func() { clear(d.blocks); d.meta, d.overflow = nil, false }) }
+func (d *damage) replaced() {
+	d.with(func() { clear(d.blocks); d.meta, d.index, d.overflow = nil, 0, false })
+}
+
+func (d *damage) unreadableIndex() (no uint64) {
+	d.with(func() { no = d.index })
+	return no
+}
+
+// forgetIndex is for a delta file that is readable again, or has expired.
+func (d *damage) forgetIndex(no uint64) {
+	d.with(func() {
+		if d.index == no {
+			d.index, d.outcome = 0, ""
+		}
+	})
+}
 
 // describe adds the damage to a status.
 func (d *damage) describe(s *Status) {
 	d.with(func() {
-		s.Findings, s.NeedsRepair = d.found, s.NeedsRepair || len(d.blocks) > 0 || d.meta != nil
+		s.Findings, s.NeedsRepair = d.found, s.NeedsRepair || len(d.blocks) > 0 || d.meta != nil || d.index != 0
 		if s.Suspect { // that report has priority, because no read will fail
 			return
 		}
@@ -131,6 +149,9 @@ func (a *Archive) maintainDamage() {
 			a.damage.forget(b)
 		}
 	}
+	if no := a.damage.unreadableIndex(); no != 0 && !a.hasFile(no) {
+		a.damage.forgetIndex(no)
+	}
 	var report string
 	if a.damage.with(func() { report = a.damage.report }); report == a.savedReport {
 		return
@@ -154,9 +175,19 @@ func (a *Archive) hasFile(no uint64) bool {
 }
 
 // index reads the index of a delta file. No restore point can be reached past a damaged one, so those are deleted.
+// An I/O error may be temporary, so it is reported and deletes nothing.
 // The error is errExpired if the file is no longer part of the archive.
 func (a *Archive) index(no uint64) (*index, error) {
-	if x, err := readIndex(a.deltaPath(no), no); !isDamage(err) {
+	read := func() (x *index, err error) {
+		if err = a.step("index"); err == nil {
+			x, err = readIndex(a.deltaPath(no), no)
+		}
+		if err == nil {
+			a.damage.forgetIndex(no)
+		}
+		return x, err
+	}
+	if x, err := read(); !isDamage(err) {
 		return x, err
 	}
 	a.mu.Lock()
@@ -165,8 +196,12 @@ func (a *Archive) index(no uint64) (*index, error) {
 	if !a.hasFile(no) {
 		return nil, errExpired
 	}
-	x, err := readIndex(a.deltaPath(no), no)
-	if isDamage(err) && !(a.written && no == a.st.NextFile-1) {
+	x, err := read()
+	switch d := &a.damage; {
+	case !isDamage(err):
+	case !errors.Is(err, errDamaged) && !errors.Is(err, fs.ErrNotExist):
+		d.with(func() { d.noteLocked(err.Error()); d.index = max(d.index, no) })
+	case !a.written || no != a.st.NextFile-1:
 		if err := a.loseThrough(no, err); err != nil {
 			a.cfg.Log.Warn("cannot delete restore points", "err", err)
 		}

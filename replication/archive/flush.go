@@ -21,6 +21,9 @@ func (p pause) Unwrap() error { return p.error }
 //
 // The delta file is durable before the mirror changes, so the next start can roll back a flush that meta does not know.
 func (a *Archive) flush() error {
+	if a.broken != nil { // the files may belong to another archive by now
+		return a.broken
+	}
 	if err := a.damage.frozen(); err != nil {
 		return err
 	}

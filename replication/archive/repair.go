@@ -47,12 +47,15 @@ func (a *Archive) Repair(ctx context.Context, peers []Peer) error {
 		return errors.New("a repair is already running")
 	}
 	defer a.repairing.Unlock()
+	if no := a.damage.unreadableIndex(); no != 0 {
+		a.index(no) // a temporary error needs no copy
+	}
 	wanted := a.damage.list()
 	done := func() bool {
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		a.damage.with(func() { wanted = slices.DeleteFunc(wanted, func(b summedBlock) bool { return !a.damage.blocks[b] }) })
-		return len(wanted) == 0 && a.st.LostUntil <= a.st.Running && a.damage.frozen() == nil
+		return a.broken == nil && len(wanted) == 0 && a.st.LostUntil <= a.st.Running && a.damage.frozen() == nil && a.damage.unreadableIndex() == 0
 	}
 	if done() {
 		return nil

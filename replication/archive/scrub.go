@@ -110,7 +110,7 @@ func (c *scrub) checksums(m *mirror) error {
 		if err == nil {
 			err = m.verifyFrames(a.deltaPath(f.No), x, paced)
 		}
-		if errors.Is(err, errExpired) || isDamage(err) { // the older files are gone too
+		if errors.Is(err, errExpired) || isDamage(err) { // the older files are gone or unreachable too
 			break
 		}
 		if err := cmp.Or(err, c.pace()); err != nil {

@@ -75,7 +75,7 @@ func (a *Archive) discard(why string) error {
 		return a.broken
 	}
 	a.st.Full, a.st.Damaged, a.st.Running, a.board.stale = a.st.Full || was.Full, was.Damaged, was.Running, true
-	a.st.LostUntil = was.LostUntil
+	a.st.LostUntil, a.st.Pressure = was.LostUntil, was.Pressure
 	a.interrupt(why)
 	a.publish()
 	return errRestart

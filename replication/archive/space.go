@@ -148,7 +148,7 @@ func (a *Archive) oldestBookmark() (name string, file uint64) {
 func (a *Archive) retention(need int64) delta.Retention {
 	sp, limits := &a.space, &a.cfg.Limits
 	r := delta.Retention{Files: a.files, History: a.historyBytes, Mirror: a.st.MirrorBytes, Now: a.st.Running, Keep: limits.Keep,
-		Point: delta.NoFile, Open: delta.NoFile, MaxSize: sp.maxSize, DefaultSize: limits.MaxSize == 0,
+		Point: delta.NoFile, Open: delta.NoFile, MaxSize: sp.maxSize, DefaultSize: limits.MaxSize == 0, Pressure: a.st.Pressure,
 		Free: sp.free, MinFree: sp.minFree, Need: need, LowFor: a.counted - sp.enough, Shared: limits.Shared, Writing: sp.writing(a.counted)}
 	if a.written { // an incomplete flush needs its file
 		r.Files = r.Files[:len(r.Files)-1]
@@ -239,7 +239,9 @@ func (a *Archive) makeSpace(need int64) error {
 	if free >= sp.minFree {
 		sp.enough = a.counted
 	}
-	v := a.retention(need).Decide()
+	r := a.retention(need)
+	v := r.Decide()
+	a.st.Pressure = r.PressureAfter(v)
 	if v.Delete > 0 {
 		last, before := a.files[v.Delete-1].No, a.historyBytes
 		a.closeSnapshots(lowError(), func(s *Snapshot) bool { return s.Point.File <= last })

@@ -23,6 +23,8 @@ const (
 	Recent = time.Hour
 	// Grace is how long another program may fill the disk before that costs restore points.
 	Grace = time.Minute
+	// calm is how long the write rate has to stay lower to end a Pressure.
+	calm = 15 * time.Minute
 )
 
 // Retention is everything that decides which restore points an archive deletes.
@@ -41,6 +43,25 @@ type Retention struct {
 	LowFor        time.Duration // how long Free has been below MinFree
 	Shared        bool          // a volume is on the same file system
 	Writing       bool          // the service has written during that time
+
+	Pressure Pressure
+}
+
+// Pressure is a period of running time that began with a pause for a mass change, and in which the disk has held little more
+// than Recent of history, or less. Once it has lasted for Recent, the writes count as a steady load.
+type Pressure struct{ Since, Until time.Duration }
+
+// PressureAfter returns the Pressure for the next decision, once v is carried out.
+func (r Retention) PressureAfter(v Verdict) Pressure {
+	paused := v.Missing > 0 && v.Kept == ForMassChange
+	rolling := v.Early != 0 && v.Delete > 0 && r.Now-r.Files[v.Delete-1].Ended < Recent+calm
+	switch {
+	case r.Now < r.Pressure.Until && (paused || rolling):
+		return Pressure{r.Pressure.Since, r.Now + calm}
+	case paused:
+		return Pressure{r.Now, r.Now + calm}
+	}
+	return r.Pressure
 }
 
 // Cause is why restore points are deleted early, or are kept although they are in the way.
@@ -164,10 +185,11 @@ func (r *Retention) mayExceed() bool {
 }
 
 // beforeMassChange reports whether the whole history is one recent change to much of the data. More than that is the
-// ordinary turnover of a busy service, for which the recorder does not pause.
+// ordinary turnover of a busy service, for which the recorder does not pause. So is a load that has outlasted one pause.
 func (r *Retention) beforeMassChange() bool {
 	size := r.volumes()
-	return r.Now-r.Files[0].Ended < Recent && r.History >= size/10 && r.History <= size+size/4
+	steady := r.Now < r.Pressure.Until && r.Now-r.Pressure.Since >= Recent
+	return !steady && r.Now-r.Files[0].Ended < Recent && r.History >= size/10 && r.History <= size+size/4
 }
 
 // FirstMissing returns a restore point that another archive of the same history does not have, or nil.
