@@ -69,8 +69,6 @@ func (c *Core) whyNoTakeover(v *service) string {
 		return self.Name + " is not a node of the service"
 	case self.Drained:
 		return self.Name + " is drained"
-	case spec.WhyMaxLossTooShort() != "":
-		return spec.WhyMaxLossTooShort()
 	case !reported:
 	case c.now.Sub(v.sites.replicaAt) > replicaReportLasts:
 		return "the state of the replica on " + self.Name + " is unknown"
@@ -78,7 +76,7 @@ func (c *Core) whyNoTakeover(v *service) string {
 		return self.Name + ": " + replica.WhyNot
 	case replica.Age < 0:
 		return "the replication lag of " + self.Name + " is unknown"
-	case replica.Age+ticket.WritesFor > spec.LagWithinMaxLoss():
+	case replica.Age+ticket.WritesFor > spec.MaxLoss:
 		return fmt.Sprintf("the replica on %s is %v behind, so a takeover could lose more than max_loss (%v)", self.Name, replica.Age.Round(100*time.Millisecond), spec.MaxLoss)
 	}
 	return ""

@@ -26,6 +26,7 @@ func TestANodeTellsTheHolderWhyItWouldNotTakeOver(t *testing.T) {
 		k := newBench(t, a).share()
 		spec := k.c.spec(k.c.svcs[0])
 		spec.SiteFailover, spec.MaxLoss, k.record().Phase = "automatic", 10*time.Second, ticket.Away
+		spec.Volumes = []cluster.VolumeSpec{{Layout: "image"}} // its cache does not count toward max_loss
 		k.hear(w, &Beat{Inc: 1})
 		k.step(SiteReplica{Service: 1, Age: time.Second})
 		trouble(k, &k.c.st.Services[0])

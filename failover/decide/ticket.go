@@ -244,7 +244,7 @@ func (c *Core) tendTicket(v *service) {
 	c.proposeTicket(v, v.sites.Tend(c.now, r, ticket.Situation{
 		Automatic: spec.SiteFailover == "automatic" && !c.groupResting(v),
 		Time:      spec.TicketTime(),
-		MaxLoss:   spec.LagWithinMaxLoss(),
+		MaxLoss:   spec.MaxLoss,
 		Arbiter:   c.st.ArbiterID(),
 		OneSite:   spec.OtherSite() != r.Other,
 		Gates:     c.gates(v),

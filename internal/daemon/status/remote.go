@@ -184,7 +184,7 @@ func (e *bothSites) judgeReplica(k *api.SiteCopy) *api.RemoteReplica {
 		set(api.ReasonRemoteBehind, "has not caught up, and its lag is unknown")
 	case k.MaxLagMs > 0 && k.AgeMs > k.MaxLagMs:
 		set(api.ReasonRemoteBehind, "is up to %v behind, which exceeds max_lag (%v)", lag, k.MaxLagMs.D())
-	case spec.SiteFailover == "automatic" && spec.WhyMaxLossTooShort() == "" && k.AgeMs.D() > spec.LagWithinMaxLoss():
+	case spec.SiteFailover == "automatic" && k.AgeMs.D() > spec.MaxLoss:
 		set(api.ReasonRemoteBehind, "is up to %v behind and would not take over automatically, because max_loss is %v", lag, spec.MaxLoss)
 	case k.Unable != "":
 		set(api.ReasonRemoteUnable, "cannot take over: %s", k.Unable)

@@ -160,7 +160,7 @@ func (k *Keeper) takeover(ctx context.Context, views []*view, silent time.Durati
 	}
 	const unit = 100 * time.Millisecond
 	for i, v := range views {
-		node, loss := candidates[i].Node, (ticket.PossibleLoss(candidates[i].Age, silent) + v.spec.ImageCache() + unit - 1).Truncate(unit)
+		node, loss := candidates[i].Node, (ticket.PossibleLoss(candidates[i].Age, silent) + unit - 1).Truncate(unit)
 		if loss > v.spec.MaxLoss {
 			return nil, fmt.Errorf("the replica of %s on %s may be missing %s of writes, which exceeds max_loss (%s)", v.name, node, loss, v.spec.MaxLoss)
 		}
@@ -171,6 +171,7 @@ func (k *Keeper) takeover(ctx context.Context, views []*view, silent time.Durati
 		}
 		d := k.decision(v, "site-failover", "%s", because)
 		if d.Lost = "nothing"; replicated {
+			loss += v.spec.ImageCache() // max_loss limits only the replication lag
 			d.Lost = LostSpan(fmt.Sprintf("%s of writes at %s", loss, v.Other), v.spec.ImageCache())
 			d.Values = map[string]string{"possible_loss_ms": strconv.FormatInt(loss.Milliseconds(), 10)}
 		}

@@ -90,7 +90,7 @@ var siteChecks = []Check{
 			return skip("the replication lag of %s is unknown", k.Node)
 		}
 		limit := k.MaxLagMs.D()
-		if loss := s.Service.LagWithinMaxLoss(); loss > 0 && (limit <= 0 || loss < limit) {
+		if loss := s.Service.MaxLoss; loss > 0 && (limit <= 0 || loss < limit) {
 			limit = loss
 		}
 		return warnIf(limit > 0 && k.AgeMs.D() > limit, "%s is behind by %s, and the limit is %s", k.Node, human.Duration(k.AgeMs.D()), human.Duration(limit))

@@ -156,7 +156,7 @@ func (b *Handlers) sharedForClaimant(run ticket.RunID) []snapshot.Shared {
 		if run != 0 {
 			t.PeerRuns = []ticket.RunID{run}
 		}
-		s.Lock.ConcededTerm = s.Conceded.Code(s.Name, t.PeerRuns...)
+		s.Lock.ConcededTerm = codeFor(s, t.PeerRuns)
 	}
 	for i := range all {
 		s, l := &all[i], all[i].Lock
@@ -165,13 +165,21 @@ func (b *Handlers) sharedForClaimant(run ticket.RunID) []snapshot.Shared {
 		if s.Conceded.Term == 0 || run == 0 && !(movedThere && silent) {
 			continue
 		}
-		flag := "--plan" // it shows how to get a code
-		if l.ConcededTerm != "" {
-			flag = "--conceded-term=" + concededCodes(all, s)
-		}
-		s.Notes = append(s.Notes, fmt.Sprintf("if only the WAN link is down, and %s is up but not running the service, run this there: hanode site claim %s %s", s.Peer, s.Unit(), flag))
+		s.Notes = append(s.Notes, fmt.Sprintf("if only the WAN link is down, and %s is up but not running the service, run this there: hanode site claim %s --conceded-term=%s", s.Peer, s.Unit(), concededCodes(all, s)))
 	}
 	return all
+}
+
+// codeFor returns a service's concession code for the given runs of the other site. If that site may have a node of an
+// older version (run 0), the code that names no run is a separate list item, because such a node compares whole items.
+// That item comes last, because a claimant uses the first one that it can read.
+func codeFor(s *snapshot.Shared, runs []ticket.RunID) string {
+	named := slices.DeleteFunc(slices.Clone(runs), func(run ticket.RunID) bool { return run == 0 })
+	code := s.Conceded.Code(s.Name, named...)
+	if len(runs) == 0 || slices.Contains(runs, 0) {
+		code += "," + s.Conceded.Code(s.Name, 0)
+	}
+	return strings.TrimPrefix(code, ",")
 }
 
 // concededCodes joins the codes of all members of a service's group.

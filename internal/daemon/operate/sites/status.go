@@ -272,9 +272,9 @@ func outlookOf(s survey.Views, sv *snapshot.Shared, peerSilent time.Duration) ap
 		}
 		out.NotAutomatic = cmp.Or(s.ServiceOf(heir.Node, sv.Name).NotAutomatic, s.ServiceOf(out.Active, sv.Name).NotAutomatic)
 	}
-	lag := out.LossMs.D()
+	lag := (out.LossMs - sv.ImageCacheMs).D()
 	if len(s.NodesAt(sv.Holder)) == 0 { // max_loss does not count the time since the holder fell silent
-		lag = max(lag-peerSilent, sv.ImageCacheMs.D())
+		lag -= peerSilent
 	}
 	switch order := fmt.Sprintf("down until \"hanode site failover %s\" at %s", sv.Unit(), sv.Other); {
 	case len(s.NodesAt(sv.Other)) == 0:

@@ -60,8 +60,10 @@ func TestTheOutlookPromisesNoTakeoverThatWouldBeRefused(t *testing.T) {
 		if x.silent > 0 {
 			delete(all, "a")
 		}
-		if v := outlookOf(all, db, x.silent); strings.Contains(v.IfLost, "automatic failover") != x.automatic {
-			t.Errorf("%s: %s", x.name, v.IfLost)
+		for _, db.ImageCacheMs = range []api.Millis{0, api.Ms(40 * time.Second)} {
+			if v := outlookOf(all, db, x.silent); strings.Contains(v.IfLost, "automatic failover") != x.automatic {
+				t.Errorf("%s, with a cache of %v: %s", x.name, db.ImageCacheMs.D(), v.IfLost)
+			}
 		}
 	}
 }

@@ -100,6 +100,9 @@ func TestTheRemedyForAServiceThatIsDown(t *testing.T) {
 		down(api.Serving{Quorum: true, Unblock: &api.Remedy{Text: "clear it"}}))
 	try("no owner", everywhere, `Services.Notes~neither site | Services.Remedy.Node=x | Services.Remedy.Text~Data may be lost
 		!Services.Remedy.Text~Make sure`, atLyon, releasedByLyon, xIsNewer)
+	try("no run of the other site is known", everywhere,
+		`Services.Notes~--conceded-term=`+ticket.Concession{Term: 2, Released: true}.Code("db", 0),
+		atLyon, SiteLost, Decided(released), ticketOfDB(func(r *ticket.Record) { r.Phase = ticket.Released }))
 	try("the release was not received", everywhere,
 		`Services.Notes~--conceded-term=`+ticket.Concession{Term: 2, Released: true}.Code("db", 7),
 		func(e *Env) { e.Tickets.State.PeerRuns = []ticket.RunID{7} },

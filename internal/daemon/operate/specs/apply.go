@@ -131,8 +131,9 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 		notes = append(notes, m.String())
 	}
 	for i := range next.Services {
-		if why := next.Services[i].WhyMaxLossTooShort(); why != "" {
-			notes = append(notes, next.Services[i].Name+" will not fail over to its other site automatically: "+why)
+		if s := &next.Services[i]; s.SiteFailover == "automatic" && s.ImageCache() > 0 {
+			notes = append(notes, fmt.Sprintf("an automatic site failover of %s can lose about %v of writes in addition to max_loss (%v), "+
+				"because an image caches writes that were not fsynced", s.Name, s.ImageCache(), s.MaxLoss))
 		}
 	}
 	notes = append(siteWarnings, notes...)

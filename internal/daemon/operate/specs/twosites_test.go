@@ -136,3 +136,12 @@ func TestALostChangeIsReported(t *testing.T) {
 	last("last copy", "lyon", `value~process`)
 	last("no copy", "nice", `!value`)
 }
+
+func TestApplyWarnsThatMaxLossExcludesTheCacheOfAnImage(t *testing.T) {
+	const image = "volume \"data\" {\npath = \"/srv/db\"\nmode = \"async\"\nlayout = \"image\"\nsize = \"64MiB\"\n}"
+	automatic := func(maxLoss string) string {
+		return db(image, Remote, `site_failover = "automatic"`, `max_loss = "`+maxLoss+`"`)
+	}
+	arbiter := Edit(func(st *state.State) { st.Arbiter = &state.Arbiter{ID: "id"} })
+	applying(t, arbiter, Spec(automatic("20s")))("plan", preview(automatic("10s")), `Plan.Warnings~40s of writes in addition to max_loss`)
+}
