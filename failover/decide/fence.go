@@ -115,9 +115,11 @@ func (c *Core) tendCleanup(v *service) {
 // Grant to this node, which would make it unclean again.
 func (c *Core) onExiting() {
 	for _, v := range c.svcs {
-		if l := &c.rec(v).Lock; l.Required && !l.Sticky && v.holder.Phase == lease.Serving && v.order == nil && !v.closing {
+		if l := &c.rec(v).Lock; l.Required && !l.Sticky && v.holder.Phase == lease.Serving && (v.order == nil || v.stopsForShutdown()) && !v.closing {
 			v.cleanup.exiting = true
-			c.moveAway(v, &Order{Service: v.no, What: "stop", By: "policy", Reason: "the daemon is shutting down"})
+			if v.order == nil {
+				c.stopForShutdown(v)
+			}
 		}
 	}
 }

@@ -108,17 +108,30 @@ func TestAttemptsTogetherLeaveAQuorum(t *testing.T) {
 
 func TestADaemonReportsItsCleanupBeforeItExits(t *testing.T) {
 	k := serve(t).withFence(cluster.FenceRequired)
-	if k.c.OwesCleanup() || find[Prepare](k.step(Exiting{})) == nil || !k.c.OwesCleanup() {
-		t.Fatal("the service is not stopped")
+	if k.step(ShuttingDown{}); k.c.OwesCleanup() {
+		t.Fatal("a cleanup is due while the service runs")
 	}
-	acts := k.step(Drained{Service: 1, Epoch: 1})
+	stop := find[Prepare](k.step(Exiting{}))
+	if stop == nil || !stop.Sync || !k.c.OwesCleanup() {
+		t.Fatal("the service is not stopped and flushed")
+	}
+	acts := k.step(Drained{Service: 1, Epoch: 1, Try: stop.Try})
+	if acts = append(acts, k.step(Tick{})...); find[Close](acts) == nil {
+		t.Fatal("the tenure does not end")
+	}
 	acts = append(acts, k.step(Shut{Service: 1, Epoch: 1})...)
 	acts = append(acts, k.pass(time.Second, b, w)...)
 	if find[CleanUp](acts) == nil || len(sent[*Release](acts)) > 0 || !k.c.ownReport(k.c.svcs[0]).Serving {
 		t.Fatalf("want a cleanup, and nothing that leads to a new Grant: %+v", acts)
 	}
+	if !k.c.shutdown.stopping {
+		t.Error("the voters may exit before the cleanup is committed")
+	}
 	k.apply(find[Propose](k.step(CleanedUp{Service: 1, Epoch: 1})).Command)
 	if k.c.OwesCleanup() || k.lock().AwaitsFence(b) {
 		t.Error("a is still unclean")
+	}
+	if k.step(Tick{}); k.c.shutdown.stopping {
+		t.Error("the voters still have to wait")
 	}
 }

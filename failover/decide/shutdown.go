@@ -87,10 +87,16 @@ func (c *Core) tendShutdown() {
 			stopping = stopping || c.shutdown.leaving() || atRisk && !v.holder.Sticky
 		case !c.finishStop(v):
 			stopping = true
+		case v.cleanup.exiting && (v.drained == 0 || v.order.flush.failed):
+			c.end(v, "it could not be stopped gracefully for a shutdown", false)
+		case v.cleanup.exiting:
+			c.goOn(v) // the cleanup starts when the tenure has ended
 		case !mustStop && !c.shutdown.leaving():
 			c.restartAfterShutdown(v)
 		}
 	}
+	// Reporting a cleanup needs the voters too. The daemon sets handedOver when it has given up waiting for that.
+	stopping = stopping || c.shutdown.leaving() && !c.shutdown.handedOver && c.OwesCleanup()
 	if stopping != c.shutdown.stopping {
 		c.shutdown.stopping, c.nextBeat = stopping, c.now
 	}

@@ -13,6 +13,10 @@ import (
 
 // startSlowStopper starts db, which takes longer than a lease to stop, and then writes the file "last".
 func startSlowStopper(w *bubble.World, mode string) map[string]*bubble.Machine {
+	return startSlowStopperWith(w, mode, "", "")
+}
+
+func startSlowStopperWith(w *bubble.World, mode, keys, blocks string) map[string]*bubble.Machine {
 	all := w.Site("paris", "a", "b", "w")
 	named := map[string]*bubble.Machine{"a": all[0], "b": all[1], "w": all[2]}
 	all[0].Apply(dbSpec(fmt.Sprintf(`volume "data" {
@@ -22,7 +26,8 @@ func startSlowStopper(w *bubble.World, mode string) map[string]*bubble.Machine {
 hook "h" {
   at   = "before-stop"
   exec = ["/bin/true", "stopping"]
-}`, mode), ""))
+}
+%s`, mode, keys), blocks))
 	awaitActive(w, "a")
 	time.Sleep(3 * time.Second)
 	w.OnProgram("stopping", func(c bubble.Call) (int, string) {
@@ -109,6 +114,26 @@ func TestAShutdownThatLeavesTheLeaseIntactStopsNothing(t *testing.T) {
 		}
 		if w.RunsOn("db") != "a" || len(w.Calls("stopping")) > 0 {
 			w.Error("db was stopped")
+		}
+	})
+}
+
+func TestAServiceWithRequiredFencingIsFlushedAndCleanedUpAtShutdown(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		named := startSlowStopperWith(w, "sync-on-fsync", `fence = "required"`, fenceDevice)
+		power := newPowerSwitch(w, named["a"])
+		began := time.Now()
+		var stopping sync.WaitGroup
+		for _, m := range named {
+			stopping.Go(m.Stop)
+		}
+		if stopping.Wait(); time.Since(began) > 15*time.Second {
+			w.Errorf("the shutdown took %v", time.Since(began))
+		}
+		named["b"].Start()
+		named["w"].Start()
+		if wantLastWrite(w, named); power.off.Load() {
+			w.Error("a was powered off, although it had shut down cleanly")
 		}
 	})
 }
