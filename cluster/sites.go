@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -64,15 +63,4 @@ func (s *ServiceSpec) ImageCache() time.Duration {
 		}
 	}
 	return 0
-}
-
-// LagWithinMaxLoss is the part of max_loss that is left for the replication lag. It can be negative.
-func (s *ServiceSpec) LagWithinMaxLoss() time.Duration { return s.MaxLoss - s.ImageCache() }
-
-// WhyMaxLossTooShort explains a max_loss that rules out an automatic site failover at any lag, or returns "".
-func (s *ServiceSpec) WhyMaxLossTooShort() string {
-	if s.SiteFailover != "automatic" || s.ImageCache() == 0 || s.LagWithinMaxLoss() >= MinMaxLoss {
-		return ""
-	}
-	return fmt.Sprintf("an image caches unsynced writes for about %v, so an automatic site failover needs max_loss = %q or more", s.ImageCache(), s.ImageCache()+MinMaxLoss)
 }

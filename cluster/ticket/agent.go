@@ -211,7 +211,7 @@ func since(at *cluster.Instant, so bool, now cluster.Instant) {
 type Situation struct {
 	Automatic bool            // the spec wants it, and the service is not stopped, paused or held
 	Time      time.Duration   // the spec's site_timeout
-	MaxLoss   time.Duration   // the part of max_loss that is left for the replication lag
+	MaxLoss   time.Duration   // the spec's max_loss
 	Arbiter   string          // the id of the arbiter that this site has joined
 	OneSite   bool            // the spec names the other site no longer
 	Gates     cluster.Instant // the deadline that this node's gates have; 0: it does not serve
