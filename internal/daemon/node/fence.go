@@ -167,6 +167,7 @@ type fenceTest struct {
 	target string
 	result state.Fence // without its text
 	every  time.Duration
+	alive  bool // the target is reachable, so the answer "off" would show a wrong plug
 }
 
 const (
@@ -180,17 +181,24 @@ func (n *Node) watchFencing(ctx context.Context) error {
 	var tests sync.WaitGroup
 	defer tests.Wait()
 	slots := make(chan struct{}, testsAtOnce)
-	last := map[string]cluster.Instant{}
+	type begun struct {
+		at    cluster.Instant
+		alive bool
+	}
+	last := map[string]begun{}
 	rt.Every(ctx, time.Second, func() {
 		before := last
-		last = map[string]cluster.Instant{}
+		last = map[string]begun{}
 		for _, t := range member.Ask(n.m, n.lookAtFencing) {
 			key := t.device.Name + "/" + t.target + "/" + t.result.Digest
 			last[key] = before[key]
-			if _, busy := running.Load(key); busy || before[key] != 0 && rt.Now().Sub(before[key]) < t.every {
+			if t.alive && !before[key].alive { // that test was inconclusive
+				t.every = min(t.every, retestAfter)
+			}
+			if _, busy := running.Load(key); busy || before[key].at != 0 && rt.Now().Sub(before[key].at) < t.every {
 				continue
 			}
-			last[key] = rt.Now()
+			last[key] = begun{rt.Now(), t.alive}
 			running.Store(key, true)
 			tests.Go(func() {
 				defer running.Delete(key)
@@ -243,7 +251,7 @@ func (n *Node) lookAtFencing(c *decide.Core) (tests []fenceTest) {
 			severity = alarm.Crit
 		}
 		for _, d := range slices.Concat(spec.FenceLevels(m.Name)...) {
-			t := fenceTest{device: d, target: m.Name, every: d.TestEvery, result: state.TestResult(d, m, c.Self())}
+			t := fenceTest{device: d, target: m.Name, every: d.TestEvery, alive: c.Alive(m.No), result: state.TestResult(d, m, c.Self())}
 			last := st.FenceTestOf(d, m.Name, self)
 			if last == nil || last.Error != "" {
 				t.every = min(t.every, retestAfter)
