@@ -56,11 +56,12 @@ func leftBehind(other, first *Stored) (what string, operations uint64) {
 	operations = operationsAfter(&other.Replica, shared)
 	switch {
 	case other.Released:
+	case !other.HasData && !first.HasData: // a node with adopted files refuses the spec itself
 	case !other.Consistent && !other.Preserved && other.HasData:
 		if other.Position.Compare(first.Position) > 0 {
 			return fmt.Sprintf("the incomplete replica on %s has newer writes", other.Node), 0
 		}
-	case !known, !other.Consistent && !other.Preserved:
+	case !known:
 	case other.HasData && (first.HasData && !first.Consistent || first.Distrusted != "" && other.Distrusted == ""):
 		return fmt.Sprintf("that replica is incomplete or damaged, unlike the one on %s", other.Node), 0
 	case shared == 0 && len(other.Filled) > 0, len(unshared(&other.Replica, shared)) > 0:
