@@ -116,7 +116,8 @@ func (s *State) restored(r *Restored) Outcome {
 // AwaitsFirstStart reports whether the service has not been active since its cluster was restored. Its in-sync set then only
 // names the node that it is to start from, whose data nobody has examined.
 func (v *Service) AwaitsFirstStart() bool {
-	return v.Lock.Epoch >= forkEpochs && v.Lock.Holder.Node == 0 && v.Files > 1
+	inTerm := v.Lock.Epoch - ticket.InTerm(cluster.Epoch(0), ticket.TermOf(v.Lock.Epoch)) // a move between sites raises the epoch too
+	return inTerm >= forkEpochs && v.Lock.Holder.Node == 0 && v.Files > 1
 }
 
 // deriveFromSpec builds the records that specApply builds, for a spec that came from a backup. It also runs when the feature

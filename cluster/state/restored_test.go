@@ -39,3 +39,13 @@ func TestARestoreDerivesWhatApplyDerives(t *testing.T) {
 		t.Error("the upgrade did not resume the schedule")
 	}
 }
+
+func TestAMoveBetweenSitesIsNotARestore(t *testing.T) {
+	v := Service{Files: 3}
+	if v.Lock.Epoch = 1<<40 + 1; v.AwaitsFirstStart() {
+		t.Error("a service that has arrived from the other site counts as restored")
+	}
+	if v.Lock.Epoch += forkEpochs; !v.AwaitsFirstStart() {
+		t.Error("its restore is not recognized")
+	}
+}
