@@ -59,7 +59,7 @@ func TestOpenFinishesAnInterruptedSwap(t *testing.T) {
 	for n := 1; n <= 4; n++ {
 		p := pairThatNeedsACopy(t)
 		p.crashAfterRemovals(n)
-		if p.repair() == nil || p.repair() == nil {
+		if first, retry := p.repair(), p.repair(); first == nil || retry == nil {
 			t.Fatalf("step %d: the repair succeeded", n)
 		}
 		if p.whileClosed(func() {}); p.unreadable() > 0 || p.a.Status().NeedsRepair || p.filesIn(incomingName) > 0 {
