@@ -207,7 +207,7 @@ func (a *Archive) forecast() {
 		sp.warning = fmt.Sprintf("the history has used more than 80%% of its %s before keep has passed", human.Bytes(limit))
 	}
 	sp.expiring, r.Open = 0, delta.NoFile
-	if kept.Missing > 0 { // a pause for a mass change ends by itself
+	if kept.Missing > 0 { // a pause for a mass change expires automatically
 		r.Now += delta.Recent
 	}
 	if n := r.Decide().Delete; n > kept.Delete {

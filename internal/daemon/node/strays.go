@@ -19,7 +19,7 @@ const (
 	straySource = "ocf"
 )
 
-// sweeps is the schedule of a standby's OCF probes. Whoever sets running owns the other fields.
+// sweeps is the schedule of a standby's OCF probes. The goroutine that sets running owns the other fields.
 type sweeps struct {
 	running atomic.Bool
 	spec    *cluster.ServiceSpec // at the last complete sweep
