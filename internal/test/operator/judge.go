@@ -22,6 +22,7 @@ const (
 	falseLabel     = "false-label"      // a divergent set is labeled as safe to discard, but is not
 	needlessSet    = "needless-set"     // a replica that cannot have diverged has a divergent set
 	staleReplica   = "stale-replica"    // a replica is reported as up to date, but is missing writes
+	stuckExit      = "stuck-exit"       // a daemon that no fault hinders did not exit after SIGTERM
 	crash          = "crash"            // a program of the product panicked
 )
 

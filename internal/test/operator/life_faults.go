@@ -75,10 +75,18 @@ func (l *life) stopDaemons(machines ...*machine) bool {
 		return len(machines) == 0
 	})
 	if len(machines) > 0 {
+		if !slices.ContainsFunc(l.machines, hindered) { // a daemon waits for the flush of the active node (S1)
+			l.violated(stuckExit, "the daemons on %s have not exited %v after SIGTERM", list(machines), patience+patience/2)
+		}
 		l.note("the daemons on %s have not exited", list(machines))
 		l.powerCut(machines...)
 	}
 	return len(machines) == 0
+}
+
+// hindered reports whether a machine has a hung disk or a starved process.
+func hindered(m *machine) bool {
+	return m.host.Alive() && (exists(starveFlag(m)) || slices.ContainsFunc(m.disks, func(d *disk) bool { return d.resume != nil }))
 }
 
 func (l *life) spawn(m *machine, script string) {
