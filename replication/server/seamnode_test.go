@@ -313,7 +313,7 @@ func (r *seamRun) raise(k *alarm.Kind, object string, words ...any) {
 			n.s.note("%s: only the copy that its disk has broken counts", n.name)
 			n.s.lost.Store(true)
 		case f.Holder.Member != self && f.Holder.Member != 0 && !f.InSync.Has(self) && replica != nil:
-			n.s.note("%s: volume replace returns %v", n.name, replica.Replace(ctx, replica.Present()))
+			n.s.note("%s: volume replace returns %v", n.name, replica.Replace(ctx, replica.Present(), replica.Tenure()))
 		}
 	})
 }

@@ -69,7 +69,7 @@ func TestAReplicaThatCannotBeOpenedRefusesEverythingUntilItCan(t *testing.T) {
 		defer cancel()
 		_, verifyErr := r.v.Verify(short, "v", nil)
 		for _, got := range []any{lastEvent[decide.Replica](r), r.v.Unopened(), verifyErr, r.v.Ready(short), r.v.Replica(r.Context()),
-			r.v.Standing(r.Context()), r.v.CompareAnew(r.Context()), r.v.Replace(r.Context(), nil), r.lead()} {
+			r.v.Standing(r.Context()), r.v.CompareAnew(r.Context()), r.v.Replace(r.Context(), nil, 0), r.lead()} {
 			r.wantText(got, why)
 		}
 		if own := lastEvent[decide.OwnReplica](r); own.State != cluster.ReplicaFailed {
@@ -344,16 +344,23 @@ func TestAReplicaThatMayBeNeededIsNeitherDeletedNorInvalidated(t *testing.T) {
 		for _, f := range []decide.Facts{heldBy(2, 1, 2), heldBy(0), heldBy(1)} {
 			r.v.SetFacts(f)
 			r.wantText(r.v.CompareAnew(r.Context()), "the replica was kept")
-			r.wantText(r.v.Replace(r.Context(), r.v.Present()), "the replica was kept")
+			r.wantText(r.v.Replace(r.Context(), r.v.Present(), r.v.Tenure()), "the replica was kept")
 			r.want("start")
 		}
 		r.v.SetFacts(heldBy(2, 2))
-		r.wantText(r.v.Replace(r.Context(), r.v.Present()), "the new one is incomplete")
+		judgedIn, next := r.v.Tenure(), heldBy(2, 2)
+		next.Epoch, next.Grant = next.Epoch+1, next.Epoch+1
+		r.v.SetFacts(next)
+		r.wantText(r.v.Replace(r.Context(), r.v.Present(), judgedIn), "since the replicas were compared")
+		if r.want("start"); len(r.v.Present()) == 0 {
+			r.Error("an outdated plan has deleted the replica")
+		}
+		r.wantText(r.v.Replace(r.Context(), r.v.Present(), r.v.Tenure()), "the new one is incomplete")
 		if r.want("start"); len(r.v.Present()) != 0 || !r.launched.Start.Make {
 			r.Errorf("the replica in %q was not replaced", r.v.Present())
 		}
 		r.must(r.lead())
-		r.wantText(r.v.Replace(r.Context(), nil), "has become active")
+		r.wantText(r.v.Replace(r.Context(), nil, 0), "has become active")
 		r.wantText(r.v.Release(r.Context(), cluster.Position{}), "has become active")
 	})
 }

@@ -26,7 +26,7 @@ func TestAServerThatSurvivesItsKillIsNeitherFencedNorReplaced(t *testing.T) {
 		r.inject("fence", "stuck")
 		r.wantText(r.v.Fence(r.within(time.Second), "a move"), "stuck")
 		r.wantText(r.v.Gone(r.within(10*time.Second)), "has not exited")
-		r.wantText(r.v.Replace(r.Context(), nil), "did not exit")
+		r.wantText(r.v.Replace(r.Context(), nil, 0), "did not exit")
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/daemon/disks"
 	"github.com/hanode/hanode/replication/journal"
@@ -202,13 +203,26 @@ func (v *Copy) ours(dir string) error {
 	return nil // also a damaged one: that is what copies are replaced for
 }
 
-// Replace lets backing directories that are missing be made anew, after those that are here were deleted.
-// The caller has asked the loss rule.
-func (v *Copy) Replace(ctx context.Context, here []string) error {
+// Tenure returns the latest Grant that this node knows of, at the site that has the service.
+func (v *Copy) Tenure() cluster.Epoch {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if s := v.far.source; v.facts.Away && s != nil {
+		return s.Facts.Grant
+	}
+	return v.facts.Grant
+}
+
+// Replace deletes the given backing directories, and lets the next volume server recreate all that are missing. The caller has asked
+// the loss rule during the tenure judgedIn. Its answer ends with that tenure, because the next one may start from less data (D24).
+func (v *Copy) Replace(ctx context.Context, here []string, judgedIn cluster.Epoch) error {
 	old, err := v.whileStopped(ctx, func() error {
 		for _, dir := range here {
 			if err := cmp.Or(v.mayDelete(), v.ours(dir)); err != nil {
 				return err
+			}
+			if v.Tenure() != judgedIn {
+				return errors.New(dir + " was kept because the service has moved or restarted since the replicas were compared; run the command again")
 			}
 			if err := deleteCopy(dir); err != nil {
 				return fmt.Errorf("cannot delete the replica in %s: %w", dir, err)

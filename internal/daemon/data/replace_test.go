@@ -123,7 +123,7 @@ func TestReplaceDeletesOnlyAnUnusedReplicaOfThisVolume(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.v.SetFacts(heldBy(2, 2))
-		replace := func() error { return r.v.Replace(context.Background(), r.v.Present()) }
+		replace := func() error { return r.v.Replace(context.Background(), r.v.Present(), r.v.Tenure()) }
 		r.writeHeader("foreign")
 		r.wantText(replace(), "foreign")
 		dir := r.writeHeader("5e")
@@ -144,7 +144,7 @@ func TestReplaceWaitsUntilTheResyncHasSettled(t *testing.T) {
 	withRig(t, func(r *rig) {
 		r.writeHeader("5e")
 		r.report(server.Status{Own: cluster.Copy{Resync: new(cluster.Resync)}})
-		took := timed(func() { r.must(r.v.Replace(context.Background(), r.v.Present())) })
+		took := timed(func() { r.must(r.v.Replace(context.Background(), r.v.Present(), r.v.Tenure())) })
 		r.equal("the wait is long enough", took > settledFor, true)
 	})
 }

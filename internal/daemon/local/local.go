@@ -54,7 +54,8 @@ type Copies interface {
 	CompareAnew(context.Context) error
 	Release(ctx context.Context, at cluster.Position) error
 	Present() []string // the backing directories that are there
-	Replace(ctx context.Context, present []string) error
+	Tenure() cluster.Epoch
+	Replace(ctx context.Context, present []string, judgedIn cluster.Epoch) error
 	Disconnect(off bool) error
 
 	Standing(context.Context) data.Standing

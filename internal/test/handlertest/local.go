@@ -106,7 +106,10 @@ func (r *Replica) Rate(int) (int64, int64)                        { return 4096,
 func (r *Replica) Refresh(context.Context)                        { _ = r.e.Call("refresh") }
 func (r *Replica) CompareAnew(context.Context) error              { return r.e.Call("compare") }
 func (r *Replica) Disconnect(off bool) error                      { return r.e.Call("disconnect", off) }
-func (r *Replica) Replace(_ context.Context, dirs []string) error { return r.e.Call("replace", dirs) }
+func (r *Replica) Tenure() cluster.Epoch                          { return 1 }
+func (r *Replica) Replace(_ context.Context, dirs []string, _ cluster.Epoch) error {
+	return r.e.Call("replace", dirs)
+}
 
 func (r *Replica) Release(_ context.Context, at cluster.Position) error {
 	return r.e.Call("release at", at.Seq)

@@ -270,7 +270,7 @@ func (b *Handlers) volumeOrder(ctx context.Context, r *api.VolumeRequest, d *sta
 			return err
 		}
 	case api.VolumeReplace:
-		here := s.Copies().Present()
+		here, tenure := s.Copies().Present(), s.Copies().Tenure()
 		if len(here) == 0 {
 			out.Text = append(out.Text, "the backing directories that are missing on "+d.Self+" are recreated and filled from the active node")
 			risk := inventory.RiskOf()
@@ -281,7 +281,7 @@ func (b *Handlers) volumeOrder(ctx context.Context, r *api.VolumeRequest, d *sta
 				return err
 			}
 		}
-		do = func() error { return s.Copies().Replace(ctx, here) }
+		do = func() error { return s.Copies().Replace(ctx, here, tenure) }
 	case api.VolumeDisconnect, api.VolumeConnect:
 		off := r.Action == api.VolumeDisconnect
 		if off {
