@@ -61,9 +61,11 @@ func leftBehind(other, first *Stored) (what string, operations uint64) {
 		if other.Position.Compare(first.Position) > 0 {
 			return fmt.Sprintf("the incomplete replica on %s has newer writes", other.Node), 0
 		}
-	case !known:
+	case !known && other.Position.Compare(first.Position) > 0:
+		return fmt.Sprintf("the replica on %s has newer writes", other.Node), 0
 	case other.HasData && (first.HasData && !first.Consistent || first.Distrusted != "" && other.Distrusted == ""):
 		return fmt.Sprintf("that replica is incomplete or damaged, unlike the one on %s", other.Node), 0
+	case !known:
 	case shared == 0 && len(other.Filled) > 0, len(unshared(&other.Replica, shared)) > 0:
 		return fmt.Sprintf("%s has files that %s never received", other.Node, first.Node), 0
 	case shared > 0 && operations > 0 && other.Position.Compare(first.Position) > 0:

@@ -27,6 +27,7 @@ func TestVolumesStartOnlyFromTheNewestFiles(t *testing.T) {
 		"only a new turn":  {at(first, 5), at(second, 6), "nothing"},
 		"an abandoned end": {at(second, 7), at(first, 9), "nothing"},
 		"newer":            {at(first, 9), at(second, 7), "newer by 1 operation"},
+		"in a new turn":    {at(first, 5), at(second, 9, func(s *Stored) { s.NoHistory = true }), "b has newer writes"},
 		"empty":            {none, at(first, 5), "volume data is empty there"},
 		"unrelated":        {at(second, 7), at(first, 5, func(s *Stored) { s.Origin = "other" }), "b has files that a never received"},
 		"adopted":          {at(first, 5), at(first, 5, func(s *Stored) { s.Adopted = []Adoption{{"logs", 1}} }), "b has files that a never received"},

@@ -222,7 +222,7 @@ func TestADamagedReceiptIsIgnored(t *testing.T) {
 
 func TestAClosedReplicaIsDescribedLikeAnOpenOne(t *testing.T) {
 	simulate(t, func(b *testbed) {
-		inspect := func() (loss.Replica, error) { return Inspect("c", "db", "first", b.a.spec.Volumes) }
+		inspect := func() (loss.Replica, error) { return Inspect(b.Context(), "c", "db", "first", b.a.spec.Volumes) }
 		b.active().write("orders", "first")
 		want := b.a.open().stream.Describe()
 		wantErr(b, errOf(inspect()), unix.EWOULDBLOCK.Error())

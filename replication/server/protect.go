@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -159,15 +160,9 @@ func (s *Start) stamped(st *journal.State) []string {
 // inspectFiles distrusts the replica if another program has changed a volume since its stamp, and renews the stamp.
 func (s *Start) inspectFiles(st *journal.State, i int, protected bool) error {
 	v := &s.Volumes[i]
-	found, err := tree.Inspect(v.Backing)
-	switch {
-	case err != nil, !slices.Contains(st.Stamped, v.Name), slices.Contains(s.Adopted, v.Name):
-	case found.Unstamped:
-		err = s.distrustChanged(st, i, "the directory was replaced with a copy")
-	case found.Changed == 1:
-		err = s.distrustChanged(st, i, fmt.Sprintf("%q", found.Example))
-	case found.Changed > 1:
-		err = s.distrustChanged(st, i, fmt.Sprintf("%q and %d more", found.Example, found.Changed-1))
+	found, err := tree.Inspect(context.Background(), v.Backing)
+	if err == nil && found.Changes() != "" && slices.Contains(st.Stamped, v.Name) && !slices.Contains(s.Adopted, v.Name) {
+		err = s.distrustChanged(st, i, found.Changes())
 	}
 	if err != nil {
 		return err
@@ -175,10 +170,14 @@ func (s *Start) inspectFiles(st *journal.State, i int, protected bool) error {
 	return found.Accept(v.Backing, protected)
 }
 
+func changedOutside(dir, what string) string {
+	return fmt.Sprintf("another program changed %s while hanode was not using it (%s)", withRealPaths(dir), what)
+}
+
 // distrustChanged durably records that a volume was changed from outside, and makes it fit to be opened.
 func (s *Start) distrustChanged(st *journal.State, i int, what string) error {
 	dir := s.Volumes[i].Backing
-	st.Distrusted = fmt.Sprintf("another program changed %s while hanode was not using it (%s)", withRealPaths(dir), what)
+	st.Distrusted = changedOutside(dir, what)
 	st.Clean, st.Boot = false, ""
 	if err := journal.StoreState(disk.OS{}, s.Volumes[0].Backing, *st); err != nil {
 		return err

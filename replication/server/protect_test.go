@@ -171,3 +171,40 @@ func TestAReturningVolumeIsCheckedForChanges(t *testing.T) {
 		})
 	}
 }
+
+func TestAClosedReplicaReportsOutsideChanges(t *testing.T) {
+	for script, want := range map[string]string{"true": "", outsideJobs["edit in place"]: `"tree/orders"`,
+		"cd .. && mv data old && cp -rp old data": "replaced with a copy"} {
+		simulateProtected(t, func(b *testbed) {
+			b.a.stopDaemon()
+			b.must(b.a.job(script))
+			r, err := Inspect(b.Context(), "c", "db", b.a.spec.Boot, b.a.spec.Volumes)
+			b.must(err)
+			wantText(b, r.Distrusted, want)
+			wantText(b, b.a.stored().Distrusted, "")
+		})
+	}
+}
+
+func TestRemovingAVolumeDoesNotHideOutsideChanges(t *testing.T) {
+	for script, want := range map[string]string{"true": "", "chmod 777 ../logs/tree": "another program changed"} {
+		simulate(t, func(b *testbed) {
+			stop := func() {
+				b.a.kill()
+				b.must(Unprotect([]string{b.a.path("logs")}))
+				b.a.stopDaemon()
+			}
+			defer stop()
+			b.a.spec.Protect = true
+			b.a.setVolumes("data", "logs")
+			b.active().crashWith(createOp(2, "in-logs"))
+			stop()
+			b.must(b.a.job(script))
+			b.a.setVolumes("data")
+			wantText(b, b.a.open().ready.Distrusted, "")
+			b.a.wantContent("logs/tree/in-logs", "")
+			b.a.setVolumes("data", "logs")
+			wantText(b, b.a.open().ready.Distrusted, want)
+		})
+	}
+}

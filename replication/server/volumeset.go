@@ -71,8 +71,10 @@ func (w *works) convert(ctx context.Context, st *journal.State, set volumeSet) (
 			if trees[i] = w.treeOf(v.Name); trees[i] != nil || w.journal.Applied() >= w.journal.Last().Seq {
 				continue
 			}
-			t, err := w.openRemoved(v)
-			if err != nil { // a failed disk may be the reason for the removal
+			t, err := w.openRemoved(ctx, v)
+			if err != nil && ctx.Err() != nil {
+				return nil, err
+			} else if err != nil { // a failed disk may be the reason for the removal
 				warnings = append(warnings, fmt.Sprintf("the removed volume %s may be missing its latest writes on this node: %v", v.Name, err))
 				continue
 			}
@@ -122,13 +124,20 @@ func (w *works) treeOf(name string) *tree.Tree {
 	return nil
 }
 
-func (w *works) openRemoved(v journal.Volume) (*tree.Tree, error) {
+func (w *works) openRemoved(ctx context.Context, v journal.Volume) (*tree.Tree, error) {
 	h, err := journal.ReadHeader(disk.OS{}, v.Backing)
 	if err != nil {
 		return nil, err
 	}
 	if h.Cluster != w.start.Data || h.Service != w.start.Service || h.Volume != v.Name {
 		return nil, fmt.Errorf("%s now contains %v", v.Backing, h)
+	}
+	found, err := tree.Inspect(ctx, v.Backing)
+	if err == nil && found.Changed > 0 { // the replay would renew the stamp, and the volume can return
+		err = tree.Reject(v.Backing)
+	}
+	if err != nil {
+		return nil, err
 	}
 	return tree.Open(v.Backing, tree.Options{Mount: v.Path})
 }

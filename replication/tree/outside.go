@@ -1,6 +1,7 @@
 package tree
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -25,8 +26,21 @@ type Inspection struct {
 	newest int64
 }
 
+// Changes describes what was found, or returns "" if the directory is as hanode has left it.
+func (in *Inspection) Changes() string {
+	switch {
+	case in.Unstamped:
+		return "the directory was replaced with a copy"
+	case in.Changed == 1:
+		return fmt.Sprintf("%q", in.Example)
+	case in.Changed > 1:
+		return fmt.Sprintf("%q and %d more", in.Example, in.Changed-1)
+	}
+	return ""
+}
+
 // Inspect compares the ctime of every file with the stamp. It reads no content.
-func Inspect(dir string) (in Inspection, _ error) {
+func Inspect(ctx context.Context, dir string) (in Inspection, _ error) {
 	stamp, err := loadStamp(dir)
 	if err != nil {
 		return in, err
@@ -47,13 +61,13 @@ func Inspect(dir string) (in Inspection, _ error) {
 	err = eachIn(dir, treeName, func(fd int, name, path string, stx *unix.Statx_t) error {
 		ctime, _ := replication.TimeOf(stx.Ctime.Sec, stx.Ctime.Nsec)
 		if in.newest = max(in.newest, ctime); stamp == nil || ctime <= limit {
-			return nil
+			return ctx.Err()
 		}
 		id, err := idAt(fd, name)
 		if !stamp.Excuses(id) {
 			in.Changed, in.Example = in.Changed+1, path
 		}
-		return err
+		return errors.Join(err, ctx.Err())
 	})
 	if errors.Is(err, unix.ENOENT) {
 		in.Changed, in.Example, err = in.Changed+1, treeName, nil
@@ -82,6 +96,14 @@ func eachIn(dir, sub string, fn func(fd int, name, path string, stx *unix.Statx_
 func (in *Inspection) Accept(dir string, protected bool) error {
 	if err := storeStamp(dir, replication.Stamp{At: max(in.newest, kernelTime()), Running: true, Protected: protected}); err != nil {
 		return err
+	}
+	return syncAll(dir)
+}
+
+// Reject durably removes the stamp, so that the directory still counts as changed after a tree has been opened on it.
+func Reject(dir string) error {
+	if err := unix.Removexattr(dir, stampXattr); err != nil {
+		return fmt.Errorf("cannot remove the attribute %s of %s: %w", stampXattr, dir, err)
 	}
 	return syncAll(dir)
 }

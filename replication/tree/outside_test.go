@@ -43,7 +43,7 @@ func stampedTree(t *testing.T) (tr *Tree, dir string, ok func(...error)) {
 
 func wantChanged(t *testing.T, dir, when string, want int) {
 	t.Helper()
-	if in, err := Inspect(dir); err != nil || in.Unstamped || in.Changed != want {
+	if in, err := Inspect(t.Context(), dir); err != nil || in.Unstamped || in.Changed != want {
 		t.Errorf("%s: found %+v (%v), want %d changes", when, in, err, want)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/hanode/hanode/internal/daemon/disks"
 	"github.com/hanode/hanode/replication/loss"
 	"github.com/hanode/hanode/replication/server"
+	"github.com/hanode/hanode/replication/tree"
 )
 
 // serverExit is how long a validation waits for the volume servers of services that have just been removed.
@@ -36,6 +37,10 @@ func (b *Checker) stored(ctx context.Context, now, next *cluster.Spec) (json.Raw
 		added := NewVolumes(now.Service(is.Name), is)
 		if len(added) == 0 || !slices.Contains(is.Nodes, b.Self) {
 			continue
+		}
+		// After a removal, the write protection is the last thing that the daemon takes away.
+		for ctx.Err() == nil && slices.ContainsFunc(added, func(v cluster.VolumeSpec) bool { return tree.Protected(v.Backing) }) {
+			time.Sleep(50 * time.Millisecond)
 		}
 		s := loss.Stored{Replica: loss.Replica{Reachable: true}}
 		if len(added) == len(is.Volumes) {
@@ -79,7 +84,7 @@ func (b *Checker) inspect(ctx context.Context, is *cluster.ServiceSpec) loss.Rep
 		return loss.Replica{Why: err.Error()}
 	}
 	for {
-		r, err := server.Inspect(data, is.Name, boot, is.Volumes)
+		r, err := server.Inspect(ctx, data, is.Name, boot, is.Volumes)
 		if err == nil {
 			return r
 		}

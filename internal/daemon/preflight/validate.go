@@ -39,6 +39,7 @@ func (b *Checker) Validate(ctx context.Context, r api.ValidateRequest) (*api.Val
 		})
 	}()
 	out := &api.Validation{Node: env.Name}
+	out.Stored, err = b.stored(ctx, now, next) // first, because it waits for removed volumes to be unmounted
 	found := append(spec.Validate(next, env), sharedUnits(all, now, env.Name, func(name string) string { return systemd.PrimaryName(ctx, name) })...)
 	unfenced, doubtful := thisMachine.unfenced(next.Services, now, Host{Node: env.Name, Services: all, Level: level, Untracked: b.whyUntracked})
 	for _, p := range slices.Concat(crowded, found, unfenced, b.unfit(next, env.Name), freshAddresses(next, now, macs, env.Name, found), freshNames(ctx, next, now, env.Name)) {
@@ -56,7 +57,6 @@ func (b *Checker) Validate(ctx context.Context, r api.ValidateRequest) (*api.Val
 	for _, p := range doubtful {
 		out.Warnings = append(out.Warnings, api.Obstacle{Service: p.Service, Where: p.Where, What: p.What, Remedy: p.Remedy})
 	}
-	out.Stored, err = b.stored(ctx, now, next)
 	return out, err
 }
 

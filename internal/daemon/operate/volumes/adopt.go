@@ -240,7 +240,7 @@ func (b *Handlers) releaseVolume(ctx context.Context, r api.VolumeRequest, p api
 	}
 	left := false
 	err = b.ordered(ctx, &r, out.Text[0], out, func() (err error) {
-		left, err = b.giveBack(ctx, file, served, &r, at, p)
+		left, err = b.giveBack(ctx, file, served, &r, at, out, p)
 		return err
 	})
 	if e := (*api.Error)(nil); errors.As(err, &e) {
@@ -269,7 +269,7 @@ const serverEnds = 30 * time.Second
 
 // giveBack waits for the end of the server that had the volume: an apply that takes the volume out does not. served is the first
 // volume of the service that this node still serves, if there is one.
-func (b *Handlers) giveBack(ctx context.Context, file, served string, r *api.VolumeRequest, at disks.Place, p api.Progress) (left bool, err error) {
+func (b *Handlers) giveBack(ctx context.Context, file, served string, r *api.VolumeRequest, at disks.Place, out *api.VolumeAnswer, p api.Progress) (left bool, err error) {
 	to := at.GoesTo(r.Dir)
 	return commit.Persist(ctx, p, func() (bool, error) {
 		left, err := disks.GiveBack(file, r.Volume, to, func(had map[string]disks.Place) error {
@@ -278,7 +278,7 @@ func (b *Handlers) giveBack(ctx context.Context, file, served string, r *api.Vol
 			}
 			data, err := b.DataID(at.Backing)
 			if err == nil {
-				err = b.finish(ctx, data, r.Service, had)
+				err = b.finish(ctx, data, r.Service, had, out)
 			}
 			if err == nil || errors.Is(err, unix.EWOULDBLOCK) {
 				return err
@@ -294,7 +294,7 @@ func (b *Handlers) giveBack(ctx context.Context, file, served string, r *api.Vol
 }
 
 // finish brings the files to where the journal of their service ends. After the first volume of a service was given back there is no journal any more, nor a need.
-func (b *Handlers) finish(ctx context.Context, data, service string, had map[string]disks.Place) error {
+func (b *Handlers) finish(ctx context.Context, data, service string, had map[string]disks.Place, out *api.VolumeAnswer) error {
 	all, err := disks.InPlaces(had)
 	if err != nil || all[0].Name == "" {
 		return err
@@ -303,5 +303,11 @@ func (b *Handlers) finish(ctx context.Context, data, service string, had map[str
 	if err != nil {
 		return err
 	}
-	return server.Finish(ctx, data, service, boot, all, b.Log)
+	if err := server.Finish(ctx, data, service, boot, all, b.Log); err != nil {
+		return err
+	}
+	if why := server.WhyDistrusted(ctx, data, all); why != "" {
+		out.Text = append(out.Text, "warning: this replica may not have what the service wrote, because "+why+". Compare it with another node's before you use it")
+	}
+	return nil
 }

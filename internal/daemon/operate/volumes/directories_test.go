@@ -75,6 +75,8 @@ func TestRelease(t *testing.T) {
 		keeps(disks.Kept{Had: map[string]disks.Place{"data": at}}))
 	r, both := request{Volume: "data"}, keeps(disks.Kept{Had: map[string]disks.Place{"data": at, "logs": at}})
 	try("released", r, `file=data/f | !kept | !Text > Text | log`)
+	try("changed from outside", r, `Text~warning: this replica*replaced with a copy | file=data/f | log`,
+		stored(journal.State{Whole: true, Stamped: []string{"data"}}))
 	try("image with divergent writes", r, `Text~divergent writes | Next~mount -o loop | log`,
 		write("data.back/tree/"+image.FileName, ""), write("data.back/divergent/1/listing", ""))
 	try("plan", request{Order: Plan, Volume: "data"}, `Text~plain directory $DIR/data; | file=data.back/tree/f`)

@@ -52,7 +52,7 @@ func TestAReleaseWaitsForTheEndOfTheVolumesServer(t *testing.T) {
 			}
 			told := 0
 			b := &Handlers{Deps{DataID: func(string) (string, error) { return "c", nil }, Log: slog.New(slog.DiscardHandler), Self: "a"}}
-			_, err = b.giveBack(t.Context(), file, "", &api.VolumeRequest{Service: "s", Volume: "v"}, at, func(s api.Step) {
+			_, err = b.giveBack(t.Context(), file, "", &api.VolumeRequest{Service: "s", Volume: "v"}, at, new(api.VolumeAnswer), func(s api.Step) {
 				told++
 				if err := end(); err != nil {
 					t.Errorf("%s: %v", s.Text, err)
