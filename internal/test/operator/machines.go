@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -127,8 +128,11 @@ const supervisor = `echo $$ >/run/supervisor.pid; until [ -e /run/hold ] || [ "$
 
 func (s *scenario) startDaemon(m *machine) {
 	s.must(os.RemoveAll(filepath.Join(m.host.Dir(), "run", "hold")))
+	pidFile := filepath.Join(m.host.Dir(), "run", "daemon.pid")
+	s.must(os.RemoveAll(pidFile))
 	_, err := m.host.Spawn(s.ctx, world.Cmd{Argv: []string{"/bin/sh", "-c", supervisor, s.program(m), m.state()}, Env: s.env(m), Log: m.host.Log("daemon")})
 	s.must(err)
+	s.within(patience, 10*time.Millisecond, func() bool { pid, _ := os.ReadFile(pidFile); return len(pid) > 0 }) // the next step may signal it
 	m.daemonDown = false
 }
 
