@@ -46,3 +46,8 @@ func TestDirectoriesOfOtherVolumesAreLeftAlone(t *testing.T) {
 	try("restore into a replica", request{Action: api.VolumeRestore, Node: "a", Set: setName, Dir: "$DIR/data.back/tree"}, `refused~only hanode`, setOnA)
 	action(t, api.VolumeAdopt)("plain files as an image", request{Volume: "data", Dir: "$DIR/x"}, `refused~image layout`, db(diskImage), Stopped("db"), write("x/f", ""))
 }
+
+func TestTheFilesOfARemovedVolumeCanBeRestoredFromASet(t *testing.T) {
+	try := action(t, api.VolumeRestore, db(files), bAnswers(api.VolumeAnswer{Text: []string{"done"}}))
+	try("removed", request{Volume: "logs", Node: "b", Set: setName, File: "f", Dir: "/tmp"}, `Text=done`)
+}

@@ -38,7 +38,8 @@ func (b *Handlers) Volume(ctx context.Context, r api.VolumeRequest, p api.Progre
 	if err := concerns(&r, &d); err != nil {
 		return nil, err
 	}
-	if r.Volume != "" && !slices.ContainsFunc(d.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Name == r.Volume }) {
+	fromSet := r.Action == api.VolumeRestore || r.Action == api.VolumeDiscard // a set can have files of a removed volume
+	if !fromSet && r.Volume != "" && !slices.ContainsFunc(d.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Name == r.Volume }) {
 		return nil, api.Errorf(api.CodeNotFound, "service %s has no volume %s", r.Service, r.Volume)
 	}
 	if err := b.checkScope(ctx, &r, &d); err != nil {
