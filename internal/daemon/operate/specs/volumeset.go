@@ -213,3 +213,14 @@ func (m plannedMove) String() string {
 	}
 	return fmt.Sprintf("%s moves from %s to %s, because %[2]s is no longer in its node list", m.service, m.from, strings.Join(m.to, " or "))
 }
+
+// pendingModes notes the changes of a replication mode that a running service does not use yet.
+func pendingModes(changes []spec.Change) (notes []string) {
+	for _, c := range changes {
+		restarts := slices.ContainsFunc(changes, func(o spec.Change) bool { return o.Service == c.Service && o.Class == spec.NeedsStop })
+		if volume, ok := strings.CutSuffix(c.Key, " mode"); ok && strings.HasPrefix(volume, "volume ") && !restarts {
+			notes = append(notes, fmt.Sprintf("%s of %s keeps the mode %s until the service moves, or is stopped and started", volume, c.Service, c.Old))
+		}
+	}
+	return notes
+}
