@@ -272,7 +272,8 @@ func (v *Copy) launch(ctx context.Context) (*server.Server, error) {
 	}
 	k, err := v.keep(func(k *disks.Kept) {
 		k.Mounts = paths
-		if v.setOff(k.Off); k.Off { // the setting survives a restart of the daemon, but its alarm does not
+		k.Off = k.Off && (k.Files == 0 || k.Files == f.Files) // it does not outlast a removal of the service
+		if v.setOff(k.Off); k.Off {                           // the setting survives a restart of the daemon, but its alarm does not
 			v.Raise(alarm.Disconnected, v.Service, v.Dir.Identity.Name)
 		}
 	})

@@ -143,3 +143,17 @@ func TestADisconnectCountsOnlyWhenItIsStored(t *testing.T) {
 	r.must(disconnect())
 	r.wantAlarm(alarm.Disconnected, "db")
 }
+
+func TestADisconnectEndsWhenTheServiceIsRemoved(t *testing.T) {
+	withRig(t, func(r *rig) {
+		f := heldBy(2, 2)
+		for _, f.Files = range []uint32{1, 3} {
+			r.v.SetFacts(f)
+			r.restart()
+			r.pass(time.Minute)
+			r.equal("disconnected", r.v.remember().Off, false)
+			r.must(r.v.Disconnect(true))
+			r.pass(time.Minute)
+		}
+	})
+}
