@@ -1,5 +1,7 @@
 package replication
 
+import "slices"
+
 // Guarantee names a class of writes that a replica is certain to have. The zero value claims nothing, and is what older versions record.
 type Guarantee uint8
 
@@ -18,16 +20,29 @@ type Promise struct {
 	SyncVolumes uint64 `json:"sync_volumes,omitempty"`
 	// Inherited is what the promoted replica had of the replicated writes of earlier tenures. Only the first turn of a tenure has it.
 	Inherited Guarantee `json:"inherited,omitempty"`
+	// Altered: a distrusted replica was promoted, so its files may not contain what the earlier turns wrote.
+	Altered bool `json:"altered,omitempty"`
 }
+
+const markAltered = 1 << 16
 
 // Mark returns the operation that begins the turn and carries its identifier and promise to the replicas.
 func (t Turn) Mark() *Op {
 	op := MarkOf(t.ID)
 	op.Mode, op.Len = uint32(t.Replicated)|uint32(t.Inherited)<<8, int64(t.SyncVolumes)
+	if t.Altered {
+		op.Mode |= markAltered
+	}
 	return op
 }
 
 func turnOf(head Head, mark *Op) Turn {
 	return Turn{Epoch: head.Pos.Epoch, Gen: head.Pos.Gen, First: head.Pos.Seq, ID: TurnID(mark.Off),
-		Promise: Promise{Replicated: Guarantee(mark.Mode), Inherited: Guarantee(mark.Mode >> 8), SyncVolumes: uint64(mark.Len)}}
+		Promise: Promise{Replicated: Guarantee(mark.Mode), Inherited: Guarantee(mark.Mode >> 8), SyncVolumes: uint64(mark.Len),
+			Altered: mark.Mode&markAltered != 0}}
+}
+
+// AlteredAfter reports whether a distrusted replica was promoted after a sequence number.
+func (h History) AlteredAfter(seq uint64) bool {
+	return slices.ContainsFunc(h, func(t Turn) bool { return t.Altered && t.First > seq })
 }

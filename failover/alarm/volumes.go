@@ -94,7 +94,7 @@ var (
 
 	ReplicaDistrusted = declare(Kind{Code: "replica-distrusted", Severity: Crit, Ends: WithCopy,
 		Text: "{node} cannot run {object} from its replica, because {why}",
-		Remedy: "the replica is repaired automatically while {object} runs on another node; " +
+		Remedy: "unless the replica is held, it is repaired automatically while {object} runs on another node; " +
 			"if no other node can run it, hanode status shows how to start it",
 		Section: VolumeSection,
 		Meaning: "A replica is not what its node last stored, for example because its backing directory was restored from a backup.",

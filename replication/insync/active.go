@@ -78,7 +78,7 @@ func (a *Active) MayLead(epoch, header cluster.Epoch, consistent bool) error {
 	case a.facts.Away:
 		return errors.New("the service is running at the other site")
 	case !consistent:
-		return fmt.Errorf("this replica is inconsistent because its resync has not finished; only a replica that is in sync can be promoted")
+		return fmt.Errorf("this replica is inconsistent because it is damaged or its resync has not finished; only a replica that is in sync can be promoted")
 	case header >= a.facts.Grant:
 		return fmt.Errorf("this replica was already promoted in epoch %d by a process that has since exited: %w", header, ErrLed)
 	case a.facts.Tenure().Place(epoch) != cluster.Within || a.facts.Holder != a.self: // a Bump may have come since it was granted

@@ -12,7 +12,7 @@ import (
 // Describe returns the replica whose journal has the records from first to last.
 func (s *State) Describe(first uint64, last cluster.Position) loss.Replica {
 	r := loss.Replica{Reachable: true, Consistent: !s.Inconsistent, Origin: s.Origin, Position: last, JournalFrom: first,
-		Released: s.Discards(last), Distrusted: s.Distrusted, Adopted: s.adoptions()}
+		Released: s.Discards(last), Distrusted: s.Distrusted, Reached: s.Reached, Adopted: s.adoptions()}
 	history := s.History
 	if p := s.Preserved; p != nil {
 		r.Preserved, r.Origin, r.Position, r.JournalFrom, history = true, p.Origin, p.Pos, p.Pos.Seq+1, p.History

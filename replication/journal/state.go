@@ -71,6 +71,7 @@ type State struct {
 	Serial     uint64            `json:"serial,omitempty"`     // that the backing directories of the further volumes have at least
 	Unproven   cluster.Epoch     `json:"unproven,omitempty"`   // see loss.Candidate
 	Damaged    *cluster.Position `json:"damaged,omitempty"`    // see MarkDamaged
+	Reached    cluster.Position  `json:"reached,omitzero"`     // see loss.Replica
 	Distrusted string            `json:"distrusted,omitempty"` // why the replica is not what this node last stored, until it is resynced or forced
 }
 

@@ -30,7 +30,7 @@ func (s *assessment) current(r *Replica) *Replica {
 // infer handles an affected replica that did not report its state.
 func (s *assessment) infer(r *Replica) {
 	switch k := s.current(r); {
-	case k != nil:
+	case k != nil && k.accountsFor(r):
 		s.inferred = append(s.inferred, r)
 		add(&s.answer.Proof, k.Node)
 	case !s.inv.NeverStarted:
@@ -44,6 +44,9 @@ func (s *assessment) examine(r *Replica) {
 	var undecided []string
 	if s.destroys(r) {
 		undecided = s.compare(r, &loss)
+	}
+	if (r.Reached.Seq > 0 || r.Distrusted != "") && !slices.ContainsFunc(s.remaining, func(k *Replica) bool { return k.Usable() && k.accountsFor(r) }) {
+		s.uncovered = append(s.uncovered, r)
 	}
 	if s.act.Kind == Remove {
 		for _, set := range r.Divergent {

@@ -22,6 +22,9 @@ func Shared(r, other *Replica) (seq uint64, known bool) {
 		otherLast = max(otherLast, last)
 	}
 	seq, _ = replication.Fork(r.History.Cut(last), last, other.History.Cut(otherLast), otherLast)
+	if other.History.AlteredAfter(seq) { // its records no longer prove what its files contain
+		return 0, true
+	}
 	return seq, true
 }
 
@@ -115,13 +118,21 @@ func (inv *Inventory) Newest() *Replica {
 		if !r.Usable() {
 			continue
 		}
-		if newest == nil {
+		if newest == nil || supersedes(r, newest) {
 			newest = r
+		} else if supersedes(newest, r) {
+			continue
 		} else if c := r.Position.Compare(newest.Position); c > 0 || c == 0 && !newest.Active && (r.Active || r.InSync && !newest.InSync) {
 			newest = r
 		}
 	}
 	return newest
+}
+
+// supersedes reports whether r is intact, and has every operation of a distrusted replica.
+func supersedes(r, distrusted *Replica) bool {
+	missing, known := Missing(distrusted, r)
+	return r.Distrusted == "" && distrusted.Distrusted != "" && known && missing == 0 && r.accountsFor(distrusted)
 }
 
 // PredatesHistory reports whether r ends before the oldest turn that other still remembers. Histories

@@ -2,6 +2,7 @@ package loss
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/hanode/hanode/cluster"
@@ -64,10 +65,13 @@ func NeedsNewGrant(f *cluster.Facts, openedIn cluster.Epoch) bool {
 
 // WhyHeld returns why a replica must not be overwritten with the data of a source, or "" if it may be. For forced, see Follow.
 func WhyHeld(r, source Replica, forced cluster.Epoch) string {
+	fork, _ := Shared(&r, &source)
 	switch {
-	case r.Released, !r.Usable() && r.Damaged == nil: // a repair has already passed the gate
+	case r.Released, !r.Usable() && r.Damaged == nil && r.Reached.Seq == 0: // a repair has already passed the gate
 		return ""
-	case r.Damaged != nil && (r.Damaged.Seq > source.Position.Seq || source.History.Last(r.Damaged.Seq) != *r.Damaged):
+	case r.HasData && source.History.AlteredAfter(fork):
+		return "the service was forced to start from a replica that had been changed outside hanode, so this one may have the only intact copy of some files"
+	case r.Damaged != nil && !source.contains(*r.Damaged), !source.accountsFor(&r):
 		return "it is damaged, and may have writes that the active node does not have"
 	case r.Damaged != nil && len(r.Adopted) == 0:
 		return ""
@@ -82,6 +86,36 @@ func WhyHeld(r, source Replica, forced cluster.Epoch) string {
 	default:
 		return fmt.Sprintf("it has %d operations that the active node does not have, and they cannot be saved as a divergent set because some are no longer in its journal", a.Operations)
 	}
+}
+
+func (r *Replica) contains(p cluster.Position) bool {
+	current := r.Active && r.Position.Epoch == p.Epoch && r.Position.Gen == p.Gen // it may have reported before it wrote p
+	return current || p.Seq <= r.Position.Seq && r.History.Last(p.Seq) == p
+}
+
+// accountsFor reports whether r has every synced write that another replica could not save as a divergent set. The journal of a distrusted
+// replica does not describe its files, so it can save none reliably.
+func (r *Replica) accountsFor(other *Replica) bool {
+	p := other.Reached
+	if other.Distrusted != "" && other.Consistent && p.Compare(other.Position) <= 0 {
+		if missing, known := Missing(other, r); known && missing == 0 {
+			return true
+		}
+		p = other.Position
+	}
+	altered := slices.ContainsFunc(r.History, func(t replication.Turn) bool { return t.Altered && t.Epoch > p.Epoch })
+	switch {
+	case p.Seq == 0, !altered && r.contains(p):
+		return true
+	case altered:
+		return false
+	}
+	for i, next := range r.History[min(1, len(r.History)):] {
+		if turn := r.History[i]; turn.Epoch == p.Epoch && turn.Gen == p.Gen {
+			return min(turn.Replicated, next.Inherited) >= replication.AllSynced
+		}
+	}
+	return false
 }
 
 // Tail describes the operations of a replica that its source does not have.

@@ -42,6 +42,8 @@ type Replica struct {
 	Distrusted string `json:"distrusted,omitempty"`
 	// Damaged: it is inconsistent although no repair has begun, and its files may contain operations up to this position.
 	Damaged *cluster.Position `json:"damaged,omitempty"`
+	// Reached is the position in its receipt, if it is behind that or cannot be opened. Its files may still contain those operations.
+	Reached cluster.Position `json:"reached,omitzero"`
 	// Adopted lists the volumes with files that no operation has created.
 	Adopted []Adoption `json:"adopted,omitempty"`
 

@@ -21,7 +21,9 @@ func (s *assessment) sentence() string {
 		return strings.Join(parts, "; ")
 	}
 	for _, r := range s.uncovered {
-		if r.Reachable {
+		if r.Distrusted != "" {
+			parts = append(parts, fmt.Sprintf("the replica on %s is damaged and may have writes of %s that no other replica has", r.Node, a.Service))
+		} else if r.Reachable {
 			parts = append(parts, fmt.Sprintf("%s is writing to %s and no remaining replica is in sync", r.Node, a.Service))
 		} else {
 			parts = append(parts, fmt.Sprintf("%s and may have writes of %s that no other replica has", unexamined(r), a.Service))

@@ -8,9 +8,10 @@ import (
 
 // Stored is what a node has on its disks of the volumes that a new spec is about to put into service.
 type Stored struct {
-	Replica          // is empty if the service already has volumes, because the log then knows which replicas are in sync
-	Missing []string `json:"missing,omitempty"` // volumes that would be created empty
-	Filled  []string `json:"filled,omitempty"`  // volumes that contain files
+	Replica           // is empty if the service already has volumes, because the log then knows which replicas are in sync
+	Missing  []string `json:"missing,omitempty"`  // volumes that would be created empty
+	Filled   []string `json:"filled,omitempty"`   // volumes that contain files
+	Unserved []string `json:"unserved,omitempty"` // volumes that were just adopted
 }
 
 // Start answers what a service leaves behind if its volumes start from the files on one node. The writes of an older replica do not count,
@@ -19,6 +20,9 @@ func Start(service string, all []Stored, node string) Answer {
 	a := Answer{Service: service, Verdict: Nothing, WhySafe: fmt.Sprintf("no other node has newer data for %s than %s", service, node)}
 	at := slices.IndexFunc(all, func(s Stored) bool { return s.Node == node })
 	var lost, unknown []string
+	if at >= 0 && all[at].Distrusted != "" {
+		lost = append(lost, "that replica cannot be started without force, because "+all[at].Distrusted)
+	}
 	for i := range all {
 		other := &all[i]
 		switch {
@@ -51,6 +55,9 @@ func leftBehind(other, first *Stored) (what string, operations uint64) {
 		if slices.Contains(first.Missing, name) {
 			return fmt.Sprintf("volume %s is empty there and has files on %s", name, other.Node), 0
 		}
+		if slices.Contains(first.Unserved, name) {
+			return fmt.Sprintf("volume %s was adopted there and has other files on %s", name, other.Node), 0
+		}
 	}
 	shared, known := Shared(&other.Replica, &first.Replica)
 	operations = operationsAfter(&other.Replica, shared)
@@ -63,7 +70,7 @@ func leftBehind(other, first *Stored) (what string, operations uint64) {
 		}
 	case !known && other.Position.Compare(first.Position) > 0:
 		return fmt.Sprintf("the replica on %s has newer writes", other.Node), 0
-	case other.HasData && (first.HasData && !first.Consistent || first.Distrusted != "" && other.Distrusted == ""):
+	case other.HasData && first.HasData && !first.Consistent:
 		return fmt.Sprintf("that replica is incomplete or damaged, unlike the one on %s", other.Node), 0
 	case !known:
 	case shared == 0 && len(other.Filled) > 0, len(unshared(&other.Replica, shared)) > 0:

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/loss"
 )
@@ -37,14 +38,17 @@ func (s *Start) examine(st *journal.State, j *journal.Journal, made bool) error 
 	if s.Recreated || s.Receipt != "" && r == (loss.Receipt{}) {
 		st.Unproven = max(st.Unproven, st.Epoch)
 	}
+	if !st.Inconsistent && st.History.AlteredAfter(j.Last().Seq) {
+		st.Distrusted, st.Clean, st.Boot = "it was changed outside hanode, and its forced promotion was interrupted", false, ""
+	}
 	older, newer, err := s.compareSerials(st)
 	switch {
 	case err != nil:
 		return err
 	case r.Contradicts(found, s.doubts(st)):
-		st.Distrusted = fmt.Sprintf("it is older than the data that this node had stored (its last operation is %d of epoch %d instead of %d of epoch %d), as after a restore of %s",
+		st.Distrusted = fmt.Sprintf("its journal is older than the data that this node had stored (its last operation is %d of epoch %d instead of %d of epoch %d), as after a restore of %s",
 			found.Accepted.Seq, found.Accepted.Epoch, r.Accepted.Seq, r.Accepted.Epoch, s.Volumes[0].Backing)
-		st.Clean, st.Boot = false, ""
+		st.Clean, st.Boot, st.Reached = false, "", r.Accepted
 		if newer != "" { // a replay would overwrite it
 			st.MarkDamaged(newer+" is newer than the first volume, which has the journal", r.Accepted)
 		}
@@ -66,6 +70,9 @@ func (w *works) noteAdopted(st *journal.State) {
 		}
 	}
 }
+
+// Reached returns the last position that a receipt has recorded, or zero.
+func Reached(receipt string) cluster.Position { return readReceipt(receipt).Accepted }
 
 // readReceipt returns the zero receipt, which contradicts nothing, if the file is missing or damaged.
 func readReceipt(path string) (r loss.Receipt) {

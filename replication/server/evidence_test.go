@@ -42,6 +42,7 @@ func (n *testNode) awaitHeld(because string) {
 // discard does what "volume resync --discard" does.
 func (n *testNode) discard() {
 	last := n.journal.Last()
+	n.stopDaemon()
 	n.editState(func(st *journal.State) { st.Discard = &last })
 	n.open()
 }
@@ -203,6 +204,8 @@ func TestARestoredReplicaCanBeForced(t *testing.T) {
 	simulate(t, func(b *testbed) {
 		b.restoreOlder()
 		b.a.force()
+		b.b.awaitHeld("only intact copy")
+		b.b.discard()
 		wantEqual(b, "label", b.b.onlySet().Excludes, replication.NoGuarantee)
 		b.a.open().promote()
 	})
@@ -222,7 +225,7 @@ func TestADamagedReceiptIsIgnored(t *testing.T) {
 
 func TestAClosedReplicaIsDescribedLikeAnOpenOne(t *testing.T) {
 	simulate(t, func(b *testbed) {
-		inspect := func() (loss.Replica, error) { return Inspect(b.Context(), "c", "db", "first", b.a.spec.Volumes) }
+		inspect := func() (loss.Replica, error) { return Inspect("c", "db", "first", b.a.spec.Volumes) }
 		b.active().write("orders", "first")
 		want := b.a.open().stream.Describe()
 		wantErr(b, errOf(inspect()), unix.EWOULDBLOCK.Error())
@@ -231,4 +234,25 @@ func TestAClosedReplicaIsDescribedLikeAnOpenOne(t *testing.T) {
 		b.must(err)
 		wantEqual(b, "replica", got, want)
 	})
+}
+
+func TestADistrustedReplicaWithWritesOfItsOwnIsHeld(t *testing.T) {
+	for _, script := range []string{"rm -r journal/*", "cd .. && mv data old && cp -rp old data", "touch tree/notes"} {
+		simulateProtected(t, func(b *testbed) {
+			b.b.kill()
+			b.a.spec.Receipt = b.a.path("receipt")
+			b.a.open().promote()
+			b.a.write("only", "here")
+			pass(time.Minute)
+			b.a.stopDaemon()
+			b.must(b.a.job(script))
+			b.a.open()
+			b.b.open().force()
+			b.a.awaitHeld("may have writes")
+			b.a.wantContent("data/tree/only", "here")
+			b.a.discard()
+			b.settle()
+			wantEqual(b, "reached", b.a.stored().Reached.Seq, 0)
+		})
+	}
 }

@@ -18,7 +18,7 @@ import (
 
 // Inspect describes a replica that no volume server has open. It recovers and syncs the journal as a volume server would, and changes no file of
 // a volume. The error is unix.EWOULDBLOCK while a volume server is still running.
-func Inspect(ctx context.Context, data, service, boot string, volumes []cluster.VolumeSpec) (loss.Replica, error) {
+func Inspect(data, service, boot string, volumes []cluster.VolumeSpec) (loss.Replica, error) {
 	s := Start{Data: data, Service: service, Boot: boot, Volumes: volumes}
 	dir := volumes[0].Backing
 	if _, err := os.Lstat(filepath.Join(dir, "journal")); errors.Is(err, os.ErrNotExist) {
@@ -44,23 +44,22 @@ func Inspect(ctx context.Context, data, service, boot string, volumes []cluster.
 	if err != nil {
 		return loss.Replica{}, err
 	}
-	st.Distrusted = WhyDistrusted(ctx, data, volumes)
 	return st.Describe(j.First(), j.Last()), j.Close()
 }
 
-// WhyDistrusted returns why a volume server would distrust the files of a replica that is not open, or "". It changes nothing. A search
-// that fails, or that ctx ends, reports only what it has found so far. The next volume server repeats it completely.
-func WhyDistrusted(ctx context.Context, data string, volumes []cluster.VolumeSpec) string {
-	st, err := journal.LoadState(disk.OS{}, volumes[0].Backing, data)
+// WhyDistrusted returns why a volume server would distrust some volumes that are not open, or "". first is the backing directory that has
+// the replica's state. It changes nothing. A search that fails, or that ctx ends, reports only what it has found so far. The next volume
+// server repeats it completely.
+func WhyDistrusted(ctx context.Context, data, first string, volumes []cluster.VolumeSpec) string {
+	st, err := journal.LoadState(disk.OS{}, first, data)
 	if err != nil || st.Distrusted != "" {
 		return st.Distrusted
 	}
-	for i, v := range volumes {
-		if !slices.Contains(st.Stamped, v.Name) || tree.Protected(v.Backing) {
+	for _, v := range volumes {
+		if _, err := os.Lstat(filepath.Join(v.Backing, "header")); err != nil || !slices.Contains(st.Stamped, v.Name) || tree.Protected(v.Backing) {
 			continue
 		}
-		found, _ := tree.Inspect(ctx, v.Backing)
-		if found.Changed > 0 || found.Unstamped && i == 0 { // a further volume also has no stamp if it was adopted again
+		if found, _ := tree.Inspect(ctx, v.Backing); found.Changes() != "" {
 			return changedOutside(v.Backing, found.Changes())
 		}
 	}

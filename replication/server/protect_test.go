@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/tree"
 )
@@ -90,6 +91,9 @@ func TestAChangedReplicaIsRepairedOrForced(t *testing.T) {
 						b.a.force()
 						b.a.write("new", "file")
 						standby = b.b
+						b.b.awaitHeld("only intact copy")
+						b.b.wantContent("data/tree/orders", "right")
+						b.b.discard()
 					} else {
 						b.b.promote()
 					}
@@ -178,9 +182,7 @@ func TestAClosedReplicaReportsOutsideChanges(t *testing.T) {
 		simulateProtected(t, func(b *testbed) {
 			b.a.stopDaemon()
 			b.must(b.a.job(script))
-			r, err := Inspect(b.Context(), "c", "db", b.a.spec.Boot, b.a.spec.Volumes)
-			b.must(err)
-			wantText(b, r.Distrusted, want)
+			wantText(b, WhyDistrusted(b.Context(), "c", b.a.path("data"), b.a.spec.Volumes), want)
 			wantText(b, b.a.stored().Distrusted, "")
 		})
 	}
@@ -207,4 +209,29 @@ func TestRemovingAVolumeDoesNotHideOutsideChanges(t *testing.T) {
 			wantText(b, b.a.open().ready.Distrusted, want)
 		})
 	}
+}
+
+func TestAForcedChangeIsRevertedByForcingTheIntactReplica(t *testing.T) {
+	for _, job := range []string{"delete", "edit in place"} {
+		simulateProtected(t, func(b *testbed) {
+			b.a.stopDaemon()
+			b.must(b.a.job(outsideJobs[job]))
+			b.a.open().force()
+			b.a.write("new", "file")
+			b.a.open()
+			b.b.force()
+			b.settle()
+			b.a.wantContent("data/tree/orders", "right")
+			wantEqual(b, "the new file was saved", b.a.onlySet().Kept > 0, true)
+		})
+	}
+}
+
+func TestAnInterruptedForceLeavesTheReplicaDistrusted(t *testing.T) {
+	simulateProtected(t, func(b *testbed) {
+		turn := replication.Turn{Epoch: 9, Gen: 9, First: b.a.journal.Last().Seq + 1, Promise: replication.Promise{Altered: true}}
+		b.a.stopDaemon()
+		b.a.editState(func(st *journal.State) { st.History = st.History.Append(turn) })
+		wantText(b, b.a.open().ready.Distrusted, "promotion was interrupted")
+	})
 }

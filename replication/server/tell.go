@@ -151,6 +151,9 @@ func (w *works) Status() Status {
 	out.Aside = w.asides.list(w.asideDir())
 	if st.Inconsistent {
 		out.Inconsistent = "the resync of this replica has not finished"
+		if st.Damage != "" {
+			out.Inconsistent = "this replica is damaged: " + st.Damage
+		}
 	}
 	for _, r := range w.replicas(&st) {
 		if r.Member == w.start.Self.Member {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication/intent"
 	"github.com/hanode/hanode/replication/journal"
 )
@@ -80,6 +81,7 @@ func (s *standbyCopy) beginResync(ctx context.Context, src *source, st start, la
 func (s *standbyCopy) restartAt(st start, preserved *journal.Preserved, shorten func() error) error {
 	if err := s.disk.store(func(x *journal.State) {
 		x.Inconsistent, x.Why, x.Preserved, x.Damaged = true, "a resync has started", preserved, nil
+		x.Reached = cluster.Position{}
 	}); err != nil {
 		return err
 	}

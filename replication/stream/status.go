@@ -44,6 +44,7 @@ type Status struct {
 	Reach        *Reach           `json:"reach,omitempty"` // of a copy at another site: how old it is
 
 	Distrusted    string            `json:"distrusted,omitempty"` // journal.State.Distrusted
+	Damage        string            `json:"damage,omitempty"`     // why it is inconsistent although no resync has begun
 	Promotable    bool              `json:"promotable"`
 	Preserved     *cluster.Position `json:"preserved,omitempty"`      // during a repair: where a promotion would begin
 	NoSpace       bool              `json:"no_space,omitempty"`       // the repair waits for space, in order to stay promotable
@@ -83,6 +84,9 @@ func (s *Stream) Status() Status {
 	}
 	if !st.Leads {
 		st.NoSpace, st.Unverified = s.copy.preserving.noSpace && !s.copy.mayGiveUpLocked(), s.copy.dirty
+		if s.disk.state.Damaged != nil {
+			st.Damage = s.disk.state.Why
+		}
 		st.Apart, st.Distrusted = s.copy.apart, s.disk.state.Distrusted
 		st.Behind, st.HeldBack, st.Reach = s.copy.behindLocked(), s.copy.heldBack, s.copy.reachLocked()
 		return st

@@ -54,7 +54,7 @@ func (s *Stream) ready(epoch cluster.Epoch) error {
 	}
 	s.mu.Lock()
 	gen, last, next := s.active.Facts().Gen, s.cfg.Journal.Last().Seq, s.disk.state.NextID
-	dirty := s.copy.dirty
+	dirty, altered := s.copy.dirty, s.disk.state.Distrusted != ""
 	if s.followers.exactBefore = 0; s.disk.state.Suspect {
 		s.followers.exactBefore = s.disk.state.ExactFrom
 	}
@@ -68,7 +68,7 @@ func (s *Stream) ready(epoch cluster.Epoch) error {
 		v.Tree.SetIDBase(base)
 	}
 	turn := s.cfg.newTurn(cluster.Position{Epoch: epoch, Gen: gen, Seq: last + 1})
-	turn.Inherited = inherited
+	turn.Inherited, turn.Altered = inherited, altered
 	err = s.disk.store(func(st *journal.State) {
 		st.Epoch, st.Gen, st.NextID, st.Clean = epoch, gen, base, false
 		if dirty || st.UncleanAt > last { // a rollback can leave it beyond the journal
@@ -76,7 +76,7 @@ func (s *Stream) ready(epoch cluster.Epoch) error {
 		}
 		st.ExactFrom, st.Suspect = exactFromAtPromotion(st, dirty, last+1), false
 		st.Origin = cmp.Or(st.Origin, rand.Text())
-		st.History, st.Distrusted, st.Discard = st.History.Append(turn), "", nil
+		st.History, st.Distrusted, st.Discard, st.Reached = st.History.Append(turn), "", nil, cluster.Position{}
 	})
 	if err != nil {
 		return err

@@ -22,6 +22,7 @@ type Inspection struct {
 	Unstamped bool   // there is no stamp to compare with
 	Changed   int    // files and directories
 	Example   string // one of them, relative to the backing directory
+	InDir     bool   // that one is a directory, which also changes when one of its files is deleted
 
 	newest int64
 }
@@ -31,6 +32,8 @@ func (in *Inspection) Changes() string {
 	switch {
 	case in.Unstamped:
 		return "the directory was replaced with a copy"
+	case in.Changed == 1 && in.InDir:
+		return fmt.Sprintf("the entries or attributes of the directory %q", in.Example)
 	case in.Changed == 1:
 		return fmt.Sprintf("%q", in.Example)
 	case in.Changed > 1:
@@ -65,7 +68,7 @@ func Inspect(ctx context.Context, dir string) (in Inspection, _ error) {
 		}
 		id, err := idAt(fd, name)
 		if !stamp.Excuses(id) {
-			in.Changed, in.Example = in.Changed+1, path
+			in.Changed, in.Example, in.InDir = in.Changed+1, path, stx.Mode&unix.S_IFMT == unix.S_IFDIR
 		}
 		return errors.Join(err, ctx.Err())
 	})

@@ -3,6 +3,7 @@ package data
 import (
 	"context"
 	"fmt"
+	"hash/crc32"
 	"os"
 	"strings"
 	"testing"
@@ -380,5 +381,14 @@ func TestAFailedReplicaIsNoEvidenceOfData(t *testing.T) {
 		r.inject("status", hangs)
 		r.wantText(r.v.Replica(r.Context()).Why, "not responding")
 		r.wantText(r.v.Standing(r.Context()).WhyNot, "did not respond")
+	})
+}
+
+func TestAReplicaThatCannotBeExaminedReportsItsReceipt(t *testing.T) {
+	withRig(t, func(r *rig) {
+		receipt := fmt.Appendf(nil, "%-504s", `{"accepted":{"seq":7}}`)
+		r.must(os.WriteFile(r.v.receiptFile(), fmt.Appendf(nil, "%08x%s", crc32.ChecksumIEEE(receipt), receipt), 0o600))
+		r.inject("status", hangs)
+		r.equal("position", r.v.Replica(r.Context()).Reached, cluster.Position{Seq: 7})
 	})
 }

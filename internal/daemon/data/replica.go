@@ -13,6 +13,14 @@ import (
 // the log says. A replica whose server or disk does not work is reported as unreachable, because it
 // is no evidence that data exists.
 func (v *Copy) Replica(ctx context.Context) loss.Replica {
+	r := v.askServer(ctx)
+	if !r.Reachable {
+		r.Reached = server.Reached(v.receiptFile())
+	}
+	return r
+}
+
+func (v *Copy) askServer(ctx context.Context) loss.Replica {
 	ctx, cancel := context.WithTimeout(ctx, standingWait)
 	defer cancel()
 	var srv *server.Server

@@ -27,7 +27,7 @@ func PromotionOf(inv loss.Inventory, node string) Promotion {
 		}
 	}
 	p.Answer = loss.Assess(inv, loss.Action{Kind: loss.Overwrite, Nodes: others, Source: node})
-	if k := inv.Newest(); k != nil && slices.ContainsFunc(p.Losses, func(l loss.Loss) bool { return l.Node == k.Node }) {
+	if k := inv.Newest(); k != nil && k.Position.Compare(p.Target.Reached) >= 0 && slices.ContainsFunc(p.Losses, func(l loss.Loss) bool { return l.Node == k.Node }) {
 		p.Newer = k
 	}
 	return p

@@ -46,6 +46,12 @@ func (b *Checker) stored(ctx context.Context, now, next *cluster.Spec) (json.Raw
 		if len(added) == len(is.Volumes) {
 			s.Replica = b.inspect(ctx, is)
 		}
+		k, _ := disks.Read(filepath.Join(b.StateDir, "volumes", is.Name+".json")) // without a record, nothing was adopted
+		s.Unserved = k.AdoptedNames()
+		returning := slices.DeleteFunc(slices.Clone(added), func(v cluster.VolumeSpec) bool { return k.Had[v.Name].Adopted })
+		if data, err := b.DataID(disks.FirstBacking(is)); err == nil { // the checks of the disks report the error
+			s.Distrusted = server.WhyDistrusted(ctx, data, disks.FirstBacking(is), returning)
+		}
 		for _, v := range added {
 			switch err := firstEntry(filepath.Join(v.Backing, "tree")); {
 			case errors.Is(err, os.ErrNotExist):
@@ -84,7 +90,7 @@ func (b *Checker) inspect(ctx context.Context, is *cluster.ServiceSpec) loss.Rep
 		return loss.Replica{Why: err.Error()}
 	}
 	for {
-		r, err := server.Inspect(ctx, data, is.Name, boot, is.Volumes)
+		r, err := server.Inspect(data, is.Name, boot, is.Volumes)
 		if err == nil {
 			return r
 		}

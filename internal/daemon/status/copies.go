@@ -44,8 +44,9 @@ type Data struct {
 	Stopped bool
 	Names   map[cluster.MemberNo]string
 
-	Files    uint32 // see state.Service
-	Restored bool   // see state.Service.AwaitsFirstStart
+	Files    uint32   // see state.Service
+	Restored bool     // see state.Service.AwaitsFirstStart
+	Doubted  []string // in the in-sync set, but remounted or distrusted since (D21)
 }
 
 // ShownInSync returns the nodes that may be reported as in sync.
@@ -53,7 +54,7 @@ func (d *Data) ShownInSync() []string {
 	if d.Restored {
 		return nil
 	}
-	return d.InSync
+	return slices.DeleteFunc(slices.Clone(d.InSync), func(node string) bool { return slices.Contains(d.Doubted, node) })
 }
 
 // DataOf returns what the log says about a service's data.
@@ -74,6 +75,9 @@ func describeData(c *snapshot.Snapshot, st *state.State, s *state.Service) Data 
 		Names: map[cluster.MemberNo]string{}, Files: s.Files, Restored: s.AwaitsFirstStart()}
 	for i := range st.Members {
 		d.Names[st.Members[i].No] = st.Members[i].Name
+		if s.Lock.Remounted(st.Members[i].No) {
+			d.Doubted = append(d.Doubted, st.Members[i].Name)
+		}
 	}
 	d.InSync = inSyncNames(st, s)
 	if n := s.Lock.Holder.Node; n != 0 {
@@ -147,7 +151,11 @@ func volumesOf(snap *snapshot.Snapshot, out *api.Service, own *replicaReport) {
 // CopyOf words one copy: what the log says, and what the active's server sees or the own one does.
 func CopyOf(d *Data, st *server.Status, name string) api.Copy {
 	c := api.Copy{Member: name, State: "unknown", EtaMs: -1}
-	if name == d.Active || slices.Contains(d.ShownInSync(), name) {
+	if name == d.Self && st.Distrusted != "" && st.Own.Resync == nil {
+		c.Why = "changed outside hanode"
+		return c
+	}
+	if name == d.Active && !slices.Contains(d.Doubted, name) || slices.Contains(d.ShownInSync(), name) {
 		c.State = "all"
 		return c
 	}

@@ -20,3 +20,11 @@ func TestADivergentSetIsLabeledByItsOwnRecord(t *testing.T) {
 		}
 	}
 }
+
+func TestADistrustedReplicaIsNotShownAsInSync(t *testing.T) {
+	own := CopyOf(&Data{Self: "a", Active: "a", InSync: []string{"a"}}, &server.Status{Distrusted: "changed"}, "a")
+	other := CopyOf(&Data{Self: "b", Active: "a", InSync: []string{"a"}, Doubted: []string{"a"}}, new(server.Status), "a")
+	if own.State != "unknown" || own.Why == "" || other.State != "unknown" {
+		t.Errorf("a shows %+v, and b shows %+v", own, other)
+	}
+}

@@ -160,6 +160,9 @@ func (o *outage) lastResort(inv loss.Inventory) *api.Remedy {
 	if o.hasData {
 		r.Text = fmt.Sprintf("Start %s on %s, which has the newest reachable replica. Acknowledged writes may be lost. Add --plan to see what is at risk.", o.service, node)
 	}
+	if target := inv.Find(node); target != nil && target.Distrusted != "" {
+		r.Text += " That replica was changed outside hanode, so inspect its files first."
+	}
 	if o.lastActive != "" && o.lastActive != node {
 		r.Command, r.VerifyOff = append(r.Command, "--i-have-verified-off="+o.lastActive), []string{o.lastActive}
 		r.Text = fmt.Sprintf("If %s cannot be repaired, make sure that it is powered off. %s", o.lastActive, r.Text)

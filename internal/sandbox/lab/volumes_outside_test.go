@@ -43,6 +43,8 @@ func TestJobsThatWalkABackingDirectory(t *testing.T) {
 	_, _ = s.command(s.ctx, nodeA, "service", "start", ledgerName, "--yes", "--timeout", "2s") // no node can start it
 	s.untilOutput(s.active, "--accept-loss", "status")
 	s.prints(s.active, nil, "force", ledgerName, "--to", s.active, "--accept-loss", "--yes")
+	s.untilOutput(otherNode(s.active), "only intact copy", "alarm", "list", "--json")
+	s.prints(otherNode(s.active), nil, "volume", "resync", ledgerName, "--discard", ledgerName, "--yes")
 	ownedBy(7)
 
 	standby := otherNode(s.active)

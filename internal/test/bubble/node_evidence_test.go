@@ -60,6 +60,9 @@ func TestARestoredReplicaStartsWithTheRemedyOfTheStatus(t *testing.T) {
 		bubble.Do(a, api.OpForce, api.ForceRequest{Service: "db", To: "a", AcceptLoss: true})
 		w.Until("a runs the service", func() bool { return w.RunsOn("db") == "a" })
 		b.Start()
+		w.Until("b is held", func() bool { return hasAlarm(b, alarm.ReplicaHeld, "") })
+		awaitOrders(w, b, "later")
+		bubble.Do(b, api.OpVolume, api.VolumeRequest{Order: api.Order{Discard: []string{"db"}}, Action: api.VolumeResync, Service: "db"})
 		awaitOrders(w, b, "first")
 		w.Until("b lists its write as acknowledged", func() bool {
 			sets := b.Service("db").Volumes[0].SetAside

@@ -43,8 +43,12 @@ func (j *gateJournal) writesAfter(seq uint8) (set uint8) {
 type gateReplica struct {
 	gateJournal
 	unrecorded, recreated, sessions                  uint8
+	erased                                           uint8 // by another program, from the files
+	reached                                          cluster.Position
 	inSync, cacheLost, distrusted, adopted, released bool
 }
+
+func (r *gateReplica) content() uint8 { return (r.writesAfter(0) | r.unrecorded) &^ r.erased }
 
 // gatePlan is a connection that waits at the standby, with the state of both replicas when it was made.
 type gatePlan struct {
@@ -56,6 +60,7 @@ type gateWorld struct {
 	replicas                      [2]gateReplica
 	modes                         [gateEpochs + 1]insync.Mode
 	inherited                     [gateEpochs + 1]replication.Guarantee
+	altered                       [gateEpochs + 1]bool
 	epoch, forced, holder, faults uint8
 	serving, connected            bool
 	delayed                       gatePlan
@@ -71,14 +76,14 @@ type gateModel struct {
 }
 
 func (m gateModel) describe(w *gateWorld, r *gateReplica, node string) loss.Replica {
-	out := loss.Replica{Node: node, Reachable: true, Consistent: true, JournalFrom: uint64(r.pruned) + 1, Released: r.released}
+	out := loss.Replica{Node: node, Reachable: true, Consistent: true, JournalFrom: uint64(r.pruned) + 1, Released: r.released, Reached: r.reached}
 	for i, rec := range r.records[:r.last] {
 		mode := w.modes[rec.epoch]
 		if m.mistake == "current mode" {
 			mode = w.modes[w.epoch]
 		}
 		turn := replication.Turn{Epoch: cluster.Epoch(rec.epoch), Gen: cluster.Generation(rec.epoch), First: uint64(i) + 1, Promise: insync.PromiseOf([]insync.Mode{mode})}
-		turn.Inherited = w.inherited[rec.epoch]
+		turn.Inherited, turn.Altered = w.inherited[rec.epoch], w.altered[rec.epoch] && m.mistake != "outside change forgotten"
 		out.History = out.History.Append(turn)
 	}
 	if r.adopted && m.mistake != "adoption not recorded" {
@@ -110,11 +115,11 @@ func (m gateModel) promote(w *gateWorld, i uint8, mode insync.Mode) {
 	if err != nil {
 		return
 	}
-	if w.owed&^r.writesAfter(0) != 0 {
+	if w.owed&^r.content() != 0 {
 		w.wrong = "a replica was promoted without a synced write"
 	}
-	w.serving, w.modes[w.epoch], w.inherited[w.epoch] = true, mode, inherited
-	r.cacheLost, r.distrusted, r.released = false, false, false
+	w.serving, w.modes[w.epoch], w.inherited[w.epoch], w.altered[w.epoch] = true, mode, inherited, r.distrusted
+	r.cacheLost, r.distrusted, r.released, r.reached = false, false, false, cluster.Position{}
 	r.add(gateRecord{epoch: w.epoch})
 }
 
@@ -130,9 +135,9 @@ func (m gateModel) follow(w *gateWorld, p gatePlan) {
 	if !made.Allows(plan, basis(r, own.Position)) && m.mistake != "plan not bound" || loss.WhyHeld(own, source, cluster.Epoch(w.forced)) != "" {
 		return
 	}
-	gone := (r.writesAfter(0) | r.unrecorded) &^ (p.source.writesAfter(0) | p.source.unrecorded)
-	tail, saved := loss.TailOf(own, source, fork+1, 0), r.writesAfter(r.pruned)
-	if tail.MayOmit(1) {
+	gone := r.content() &^ p.source.content()
+	tail, saved := loss.TailOf(own, source, fork+1, 0), r.writesAfter(max(r.pruned, uint8(fork)))
+	if tail.MayOmit(1) || r.distrusted {
 		saved = 0
 	}
 	switch {
@@ -143,7 +148,7 @@ func (m gateModel) follow(w *gateWorld, p gatePlan) {
 	case gone&w.synced&^saved != 0 && !r.released:
 		w.wrong = "synced data was destroyed"
 	}
-	*r = gateReplica{gateJournal: p.source.gateJournal, unrecorded: p.source.unrecorded, recreated: r.recreated, inSync: r.inSync,
+	*r = gateReplica{gateJournal: p.source.gateJournal, unrecorded: p.source.unrecorded, erased: p.source.erased, recreated: r.recreated, inSync: r.inSync,
 		adopted: r.adopted && plan == insync.PlanTail}
 	if r.durable, w.connected = r.last, true; w.delayed.epoch != 0 {
 		r.sessions = 1
@@ -156,6 +161,9 @@ func (m gateModel) restore(w *gateWorld, r *gateReplica, last uint8) {
 	receipt := loss.Receipt{Accepted: before.Position, Synced: before.History.Last(uint64(r.durable))}
 	r.cut(last)
 	found := loss.Receipt{Accepted: before.History.Last(uint64(last))}
+	if receipt.Contradicts(found, r.cacheLost) && !r.distrusted && m.mistake != "journal describes the files" {
+		r.reached = receipt.Accepted
+	}
 	r.distrusted, r.released = r.distrusted || m.mistake != "no receipt" && receipt.Contradicts(found, r.cacheLost), false
 }
 
@@ -237,6 +245,15 @@ func (m gateModel) successors(w gateWorld, emit func(string, gateWorld)) {
 		for last := range r.last {
 			fault(node+" is restored", true, func(n *gateWorld) { stop(n); m.restore(n, &n.replicas[i], last) })
 		}
+		fault("another program deletes the files on "+node, r.last > 0 && r.content() != 0, func(n *gateWorld) {
+			stop(n)
+			n.replicas[i].erased, n.replicas[i].distrusted = r.content(), true
+		})
+		fault("another program deletes the journal on "+node, r.durable > 0 && !r.distrusted, func(n *gateWorld) {
+			stop(n)
+			m.restore(n, &n.replicas[i], 0)
+			n.replicas[i].unrecorded = r.content()
+		})
 		fault("recreate on "+node, w.epoch > 0, func(n *gateWorld) { m.recreate(n, i, false) })
 		fault("recreate with --discard on "+node, w.epoch > 0, func(n *gateWorld) { m.recreate(n, i, true) })
 	}
@@ -259,7 +276,8 @@ func TestTheGateKeepsEveryPromise(t *testing.T) {
 
 func TestTheGateModelFindsPlantedMistakes(t *testing.T) {
 	for _, m := range []gateModel{{0, "current mode"}, {1, "adoption not recorded"}, {1, "journal is complete"}, {1, "power loss forgotten"},
-		{2, "earlier force forgotten"}, {1, "plan not bound"}, {1, "no receipt"}, {1, "list order"}, {1, "recreation forgotten"}} {
+		{2, "earlier force forgotten"}, {1, "plan not bound"}, {1, "no receipt"}, {1, "list order"}, {1, "recreation forgotten"},
+		{2, "outside change forgotten"}, {2, "journal describes the files"}} {
 		if states, violation, trace := m.run(); violation == "" {
 			t.Errorf("not found: %s", m.mistake)
 		} else {

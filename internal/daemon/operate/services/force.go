@@ -90,7 +90,9 @@ func (b *Handlers) Force(ctx context.Context, r api.ForceRequest, _ api.Progress
 		return nil, err
 	}
 	text, next := fmt.Sprintf("%s is now assigned to %s, epoch %d", r.Service, r.To, out.Epoch), []string{"hanode status"}
-	if !plan.Risk.None() {
+	if target := inv.Find(r.To); target != nil && target.Distrusted != "" {
+		text += ". Its replica was changed outside hanode, so the other replicas stay unchanged until you discard them"
+	} else if !plan.Risk.None() {
 		text += ". Other replicas save the writes that " + r.To + " is missing as a divergent set. If they cannot, they stay unchanged and raise an alarm"
 		next = append(next, "hanode volume divergent list "+r.Service)
 	}
@@ -135,6 +137,9 @@ func forcePlan(r *api.ForceRequest, old string, logged api.Risk, inv loss.Invent
 		plan.Risk.Verdict, notes = api.RiskNothing, []string{notes[n], "otherwise " + cmp.Or(plan.Risk.Text, "nothing")}
 	}
 	plan.Risk.Text = strings.Join(notes, "; ")
+	if target := inv.Find(r.To); target != nil && target.Distrusted != "" {
+		plan.Warnings = append(plan.Warnings, "the replica on "+r.To+" may be damaged, because "+target.Distrusted)
+	}
 	if k := p.Newer; k != nil {
 		instead := fmt.Sprintf("hanode site switchover %s --to %s --accept-loss", r.Service, k.Site)
 		if k.Site == p.Target.Site {

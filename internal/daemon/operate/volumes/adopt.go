@@ -306,7 +306,7 @@ func (b *Handlers) finish(ctx context.Context, data, service string, had map[str
 	if err := server.Finish(ctx, data, service, boot, all, b.Log); err != nil {
 		return err
 	}
-	if why := server.WhyDistrusted(ctx, data, all); why != "" {
+	if why := server.WhyDistrusted(ctx, data, all[0].Backing, all); why != "" {
 		out.Text = append(out.Text, "warning: this replica may not have what the service wrote, because "+why+". Compare it with another node's before you use it")
 	}
 	return nil

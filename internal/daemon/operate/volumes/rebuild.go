@@ -145,6 +145,8 @@ func (x *rebuild) advice() string {
 	// A site switchover prefers a replica that follows the active node.
 	neighborFollows := slices.ContainsFunc(x.inv.Replicas, func(k loss.Replica) bool { return k.Site == x.own.Site && k.Node != x.Self && k.Following })
 	switch newest := x.inv.Newest(); {
+	case x.active != nil && (!x.own.Usable() || x.own.Distrusted != ""):
+		return "to keep its files, first copy them from the subdirectory tree of each backing directory on " + x.Self
 	case !x.own.Usable() || x.whyHeld == "" && newest != nil && newest.Node != x.Self:
 	case x.active != nil && (x.active.Site == x.own.Site || neighborFollows):
 		return "to keep its files, first copy them from the volume's read-only mount on " + x.Self
