@@ -23,6 +23,7 @@ func (ShuttingDown) event() {}
 
 type shutdown struct {
 	began      cluster.Instant // 0: this member is not shutting down
+	advanced   cluster.Instant // the last ShuttingDown
 	handedOver bool
 	stopping   bool // see Beat.Stopping
 }
@@ -36,7 +37,7 @@ type flushState struct{ failed, proposed, recorded bool }
 const recordFlushWithin = 5 * time.Second
 
 func (c *Core) onShuttingDown(e ShuttingDown) {
-	c.shutdown.handedOver = e.HandedOver
+	c.shutdown.handedOver, c.shutdown.advanced = e.HandedOver, c.now
 	if !c.shutdown.leaving() {
 		c.shutdown.began, c.nextBeat = c.now, c.now
 	}
@@ -51,10 +52,8 @@ func (c *Core) leaving(n cluster.MemberNo) bool {
 	return c.peers[n].beat != nil && c.peers[n].beat.Leaving
 }
 
-// quorumLeaves reports whether this node has a quorum only with other members that are shutting down.
-// It counts the members that it has seen within the given time.
-func (c *Core) quorumLeaves(within time.Duration) bool {
-	all, staying := cluster.SetOf(c.self), cluster.SetOf(c.self)
+// reachable returns the members that this one has seen within the given time, and those of them that are not shutting down.
+func (c *Core) reachable(within time.Duration) (all, staying cluster.MemberSet) {
 	for i := range c.st.Members {
 		if n := c.st.Members[i].No; c.own(n) < within {
 			if all = all.With(n); !c.leaving(n) {
@@ -62,6 +61,13 @@ func (c *Core) quorumLeaves(within time.Duration) bool {
 			}
 		}
 	}
+	return all, staying
+}
+
+// quorumLeaves reports whether this node has a quorum only with other members that are shutting down.
+func (c *Core) quorumLeaves(within time.Duration) bool {
+	all, staying := c.reachable(within)
+	staying = staying.With(c.self)
 	return all != staying && c.st.Group.Majority(all) && !c.st.Group.Majority(staying)
 }
 
@@ -158,9 +164,20 @@ func (c *Core) MayExit() bool {
 			return false
 		}
 	}
+	// A voter that has just started acknowledges no renewal until it is admitted, which may need this member's vote.
+	all, staying := c.reachable(c.timing.Kick)
+	settled := c.shutdown.advanced
+	for _, n := range all.Without(c.self).List() {
+		if c.fresh(n) {
+			staying, settled = staying.Without(n), max(settled, c.peers[n].run.Add(freshFor))
+		}
+	}
 	mayStillAnswer := func(v *service) bool {
-		n := c.rec(v).Lock.Holder.Node
-		return n != 0 && n != c.self && c.Alive(n) && c.now.Sub(c.shutdown.began) < c.timing.Kick
+		n, since := c.rec(v).Lock.Holder.Node, c.shutdown.began
+		if !c.st.Group.Majority(staying) { // the target of a move must be able to answer too, even if the log still names this node
+			since = max(settled, v.learned)
+		}
+		return n != 0 && !v.holder.Renews() && c.Alive(n) && c.now.Sub(since) < c.timing.Kick
 	}
 	return !c.shutdown.stopping && !slices.ContainsFunc(c.svcs, mayStillAnswer)
 }
