@@ -140,6 +140,18 @@ func TestGuardForgetsAServiceWhoseSetupHasFailed(t *testing.T) {
 	r.equal("still guarded, so that the next attempt would fail", r.isGuarded(1), false)
 }
 
+func TestHostIsCleanedDespiteAnEarlySIGTERM(t *testing.T) {
+	r, n := onHost(t)
+	n.vips = interruptibleAddresses{n.vips}
+	ctx, terminate := context.WithCancel(t.Context())
+	terminate()
+	r.contains(sysfault.Fail(t, "^socketpair", func() error { return n.Run(ctx) }), "cannot start the guard") // the step after the cleanup
+}
+
+type interruptibleAddresses struct{ Addresses }
+
+func (interruptibleAddresses) Clean(ctx context.Context) error { return ctx.Err() }
+
 func TestHostThatCannotBeCleanedKeepsTheDaemonFromStarting(t *testing.T) {
 	r, n := onHost(t)
 	run := func() error { return n.Run(t.Context()) }

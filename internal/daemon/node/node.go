@@ -247,7 +247,7 @@ func (n *Node) clean(ctx context.Context) error {
 // Run takes part in the cluster until ctx ends, or until it is not safe to go on. It leaves nothing behind.
 func (n *Node) Run(ctx context.Context) error {
 	defer n.close()
-	if err := n.clean(ctx); err != nil {
+	if err := n.clean(context.WithoutCancel(ctx)); err != nil { // an early SIGTERM must not leave the previous run's addresses behind
 		return err
 	}
 	if err := n.openLedger(); err != nil {

@@ -137,3 +137,47 @@ func TestAServiceWithRequiredFencingIsFlushedAndCleanedUpAtShutdown(t *testing.T
 		}
 	})
 }
+
+func TestADaemonExitsPromptlyAtEveryMomentOfItsStart(t *testing.T) {
+	for _, quorum := range []bool{true, false} {
+		bubble.Run(t, func(w *bubble.World) {
+			a, b, witness := startDB(w, `volume "data" { path = "$DIR/db" }`, "")
+			if w.Kill(a, b); !quorum {
+				w.Kill(witness)
+			}
+			for delay := time.Duration(0); delay < 4*time.Second; delay += time.Millisecond + delay/2 {
+				a.Start()
+				time.Sleep(delay)
+				began := time.Now()
+				if a.Stop(); time.Since(began) > 10*time.Second {
+					w.Errorf("quorum %v: the exit took %v after running for %v", quorum, time.Since(began), delay)
+				}
+			}
+		})
+	}
+}
+
+func TestADaemonExitsPromptlyAtEveryMomentOfAPromotion(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b, _ := startDB(w, `volume "data" { path = "$DIR/db" }`, "")
+		for i, delay := 0, time.Duration(0); delay < 100*time.Millisecond; i, delay = i+1, 2*delay+100*time.Microsecond {
+			if awaitProtected(w, a); w.RunsOn("db") != a.Name {
+				a, b = b, a
+			}
+			var moving sync.WaitGroup
+			moving.Go(a.Stop)
+			if time.Sleep(delay); i%2 == 0 {
+				w.Isolate(b)
+			}
+			began := time.Now()
+			b.Stop()
+			if moving.Wait(); time.Since(began) > 15*time.Second {
+				w.Errorf("the exits took %v, beginning %v into the handover", time.Since(began), delay)
+			}
+			w.Heal()
+			a.Start()
+			b.Start()
+			time.Sleep(3 * time.Second)
+		}
+	})
+}

@@ -60,11 +60,18 @@ func RunChild(command string) int {
 		fmt.Fprintln(os.Stderr, "unknown sandbox command", command)
 		return 2
 	}
-	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
+	surviveSignals()
 	if err := serve(conn, ops); err != nil {
 		return 1
 	}
 	return 0
+}
+
+// surviveSignals catches SIGTERM instead of ignoring it. Children inherit an ignored signal, and would lose one that arrives before they
+// have installed a handler.
+func surviveSignals() {
+	signal.Ignore(syscall.SIGINT, syscall.SIGHUP, syscall.SIGPIPE)
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM)
 }
 
 // childConn is the socket that the lab left at descriptor 3.
