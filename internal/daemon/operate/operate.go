@@ -109,7 +109,7 @@ func New(cfg Config) *Backend {
 	b.Sites = sites.New(sites.Deps{Self: self, StateDir: cfg.Dir.Path, Cluster: cfg.Member,
 		News: cfg.News, Local: cfg.Services, Commits: commits, Peers: others, Replicas: b.Replicas,
 		Reporter: b.Reporter, Verifier: b.Verifier, Services: b.Services, Member: cfg.Member, Sites: cfg.Sites,
-		Tickets: cfg.Tickets, Mover: mover})
+		Tickets: cfg.Tickets, Mover: mover, Points: points})
 
 	b.handlers = b.bind()
 	b.Sites.AnswerOtherSites(cfg.Sites)

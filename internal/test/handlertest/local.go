@@ -130,6 +130,7 @@ const recorderSocket = "recorder"
 
 // Points is the real catalog of restore points with a fake recorder, and a fixed list of all archives.
 type Points struct {
+	KeepMs api.Millis
 	restorepoints.Catalog
 	e        *Env
 	Nodes    []api.Archive
@@ -169,7 +170,7 @@ func (p *Points) Archives(_ context.Context, service string) (*api.Archives, err
 	if err := p.e.Call("archives"); err != nil {
 		return nil, err
 	}
-	return &api.Archives{Service: service, Nodes: p.Nodes}, nil
+	return &api.Archives{Service: service, KeepMs: p.KeepMs, Nodes: p.Nodes}, nil
 }
 
 func (p *Points) serveRecorder(c net.Conn) {

@@ -32,6 +32,7 @@ type Deps struct {
 	Commits  committer
 	Peers    peerDirectory
 	Replicas replicaSurveyor
+	Points   pointCatalog
 	Reporter reporter
 	Verifier moveVerifier
 	Services serviceHandlers
@@ -56,6 +57,10 @@ type peerDirectory interface {
 type replicaSurveyor interface {
 	Inventories(ctx context.Context, services []string) []loss.Inventory
 	ReplicaView(ctx context.Context, service string) (*api.SiteStatus, error)
+}
+
+type pointCatalog interface {
+	Archives(ctx context.Context, service string) (*api.Archives, error)
 }
 
 type reporter interface {

@@ -29,7 +29,7 @@ func (m fakeMember) MakeToken(_ context.Context, i membership.Invitation) (pki.T
 
 func handlers(e *Env) *Handlers {
 	return New(Deps{Self: "a", Cluster: e, News: e, Local: e.Local, Mover: e.Mover(), Commits: e.Commits, Peers: e.Peers,
-		Replicas: e.Replicas, Reporter: e.Reporter, Verifier: e.Verifier, Member: fakeMember{e}, Sites: e.Sites, Tickets: e.Tickets,
+		Replicas: e.Replicas, Points: e.Points, Reporter: e.Reporter, Verifier: e.Verifier, Member: fakeMember{e}, Sites: e.Sites, Tickets: e.Tickets,
 		Services: &services.Handlers{Deps: services.Deps{Cluster: e}}})
 }
 

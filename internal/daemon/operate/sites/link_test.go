@@ -64,3 +64,18 @@ func TestRemovingOneRemoteNode(t *testing.T) {
 	r.GoneForGood = true
 	try("gone for good", r, `usage~whole site`)
 }
+
+func TestRemovingTheSiteWithTheOnlyArchive(t *testing.T) {
+	try := suite(t, (*Handlers).SiteRemove, Inventory("a 9 active", "x 9"), func(e *Env) { e.Points.KeepMs = 1 })
+	points := func(node string) api.Archive { return api.Archive{Node: node, Earliest: api.At(time.Unix(1, 0))} }
+	unknown := api.Archive{Node: "x", State: api.ArchiveUnknown}
+	second := Edit(func(st *state.State) { st.Guests = append(st.Guests, state.Guest{Name: "y", Site: "lyon"}) })
+	r := api.SiteRequest{Site: "lyon"}
+	try("site", r, `refused~archive on x could not be examined`, atParis, SiteLost, Archives(unknown))
+	try("another archive", r, `call=unlink lyon | log`, atParis, SiteLost, Archives(points("a"), unknown))
+	try("owner", api.SiteRequest{Site: "lyon", Order: Plan}, `Plan.Risk.Text~archive on x | !Plan.Discard`, atLyon, SiteLost, Archives(unknown))
+	r.Name = "x"
+	try("node", r, `refused~x has restore points of db`, atParis, second, Archives(points("x")))
+	r.Discard = []string{"db"}
+	try("discarded", r, `call~unlink lyon x discarded | log`, atParis, second, Archives(points("x")))
+}

@@ -26,7 +26,7 @@ func (b *Handlers) mayForget(what, site, node string) error {
 	return nil
 }
 
-// assessRemoval asks the loss rule about the replicas that "site remove" cuts off.
+// assessRemoval asks the loss rule about the replicas and archives that "site remove" cuts off.
 //
 // reversible are the answers for services of which the other site is, or may be, the holder, when
 // only the link ends. That gives nothing up: both sites keep their replicas and the ticket, and
@@ -57,6 +57,15 @@ func (b *Handlers) assessRemoval(ctx context.Context, what string, r *api.SiteRe
 			g.Answers, g.Remedies = append(g.Answers, answer), append(g.Remedies, "take the service over first: hanode site failover "+s.Name)
 		default:
 			g.Answers, g.Remedies = append(g.Answers, answer), append(g.Remedies, "first confirm that this site owns the service: hanode site claim "+s.Name)
+		}
+		switch archives, err := b.Points.Archives(ctx, s.Name); {
+		case err != nil: // the service has no rewind block
+		case s.State == api.SiteHere || r.Name != "" || r.GoneForGood:
+			g.AssessArchives(archives, action.Nodes...)
+		default:
+			var shown inventory.Guard
+			shown.AssessArchives(archives, action.Nodes...)
+			reversible = append(reversible, shown.Answers...)
 		}
 	}
 	return g, reversible
