@@ -91,9 +91,29 @@ func CheckDisk(stateDir, service string, d *cluster.DiskSpec) error {
 		return fmt.Errorf("%s is mounted on %s, but %w", found[0].Source, found[0].Point, ErrForeign)
 	}
 	if info, err := os.Lstat(d.Path); err == nil && !info.IsDir() {
-		return fmt.Errorf("%s is not a directory", d.Path)
+		return pathError{d.Path, info.Mode()&os.ModeSymlink != 0}
 	}
 	return nil
+}
+
+// pathError says that the path of a disk cannot be a mount point.
+type pathError struct {
+	path string
+	link bool
+}
+
+func (e pathError) Error() string {
+	if e.link {
+		return e.path + " is a symbolic link"
+	}
+	return e.path + " is not a directory"
+}
+
+func (e pathError) Remedy() string {
+	if e.link {
+		return "set path to the directory that the link points to"
+	}
+	return "move that file away, or choose another path"
 }
 
 // recorded reports whether the ledger lists the device of a disk.

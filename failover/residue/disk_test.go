@@ -138,3 +138,26 @@ func TestTheDeviceOfAFilesystemAgentMustBeFree(t *testing.T) {
 	l.Release("db") // the agent reports that it has stopped
 	b.refuses(l, sv, "still in use")
 }
+
+func TestTheDeviceOfAFilesystemAgentIsFoundAtAnyPath(t *testing.T) {
+	b, sv := newDiskBed(t), withAgents("mount")
+	sv.Processes[0].OCF, sv.Processes[0].Params["device"] = "heartbeat:Filesystem", b.link
+	b.must(FindActive(t.Context(), sv, nil, nil))
+	b.must(errors.Join(os.Mkdir(b.path, 0o755), unix.Mount(b.link, b.path, "ext4", unix.MS_RDONLY, "")))
+	if err := FindActive(t.Context(), sv, nil, nil); !errors.Is(err, ErrForeign) {
+		t.Errorf("the probe returns %v", err)
+	}
+	for _, name := range []string{"-U 1-2", "-U1-2", "--uuid=1-2", `UUID="1-2"`} {
+		if got := devicePath(name); got != "/dev/disk/by-uuid/1-2" {
+			t.Errorf("%s: %s", name, got)
+		}
+	}
+}
+
+func TestASymbolicLinkIsNoMountPoint(t *testing.T) {
+	b := newDiskBed(t)
+	b.must(os.Symlink(b.dir, b.path))
+	if err := CheckDisk(b.dir, "db", &b.sv.Disks[0]); err != (pathError{b.path, true}) {
+		t.Errorf("the check returns %v", err)
+	}
+}

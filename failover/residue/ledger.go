@@ -42,7 +42,7 @@ type agent struct {
 
 func newAgent(sv *cluster.ServiceSpec, p *cluster.ProcessSpec) agent {
 	a := agent{ProcessSpec: *p, Hostname: sv.Hostname}
-	if d, err := findDevice(p.Params["device"]); err == nil && p.OCF == "heartbeat:Filesystem" {
+	if d := deviceOf(p); d != nil {
 		if found, err := mountsOf(d, ""); err == nil && len(found) == 0 { // otherwise the device has other users, which stay
 			a.Mounted = d
 		}
@@ -409,7 +409,7 @@ func findMounted(sv *cluster.ServiceSpec) error {
 			return fmt.Errorf("%s is mounted on %s, but %w", d.Device, found[0].Point, ErrForeign)
 		}
 	}
-	return nil
+	return FindAgentMounts(sv.ExclusiveAgents()...)
 }
 
 // Close lets cleanups finish until ctx ends. What remains is found by the next Open.

@@ -38,7 +38,11 @@ func (m *Metadata) CheckParams(r Resource) (out []Finding) {
 			continue
 		}
 		if want := m.Parameters[i].expects(r.Params[name]); want != "" {
-			out = append(out, Finding{What: fmt.Sprintf("parameter %s of %s must be %s", name, r.Agent, want), Remedy: "correct the value"})
+			f := Finding{What: fmt.Sprintf("parameter %s of %s must be %s", name, r.Agent, want), Remedy: "correct the value"}
+			if m.Parameters[i].Type == "boolean" { // Filesystem declares force_unmount as one, and also accepts "safe"
+				f = Finding{What: fmt.Sprintf("parameter %s of %s is declared as %s", name, r.Agent, want), Remedy: "check that the agent supports this value", Warning: true}
+			}
+			out = append(out, f)
 		}
 		if m.Parameters[i].Deprecated {
 			out = append(out, Finding{What: fmt.Sprintf("parameter %s of %s is deprecated", name, r.Agent), Remedy: show, Warning: true})

@@ -133,7 +133,7 @@ func TestParametersAndTimesFollowTheMetadata(t *testing.T) {
 	for _, f := range m.CheckParams(Resource{Agent: "t:x", Params: map[string]string{"dri": "/", "fast": "maybe", "mode": "c", "old": "1", "port": "http"}}) {
 		got = append(got, fmt.Sprint(f.What, " ", f.Warning))
 	}
-	want := "t:x has no parameter dri false\nparameter fast of t:x must be true or false false\nparameter mode of t:x must be one of a, b false\n" +
+	want := "t:x has no parameter dri false\nparameter fast of t:x is declared as true or false true\nparameter mode of t:x must be one of a, b false\n" +
 		"parameter old of t:x is deprecated true\nparameter port of t:x must be an integer false\nt:x requires the parameter dir false"
 	if strings.Join(got, "\n") != want {
 		t.Errorf("got:\n%s", strings.Join(got, "\n"))

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/residue"
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/failover/supervise"
 	"github.com/hanode/hanode/internal/base/rt"
@@ -74,6 +76,9 @@ func (n *Node) sweep(s *hosted, sv *cluster.ServiceSpec) {
 			doubts = append(doubts, service.Doubt{Why: fmt.Sprintf("the state of process %s is unknown: %v", x.Process, x.Last),
 				Remedy: "fix the cause on " + self + "; monitor must return 7 where the resource is stopped"})
 		}
+	}
+	if err := residue.FindAgentMounts(sv.ExclusiveAgents()...); !active && errors.Is(err, residue.ErrForeign) && !n.ledger.Has(s.Name) {
+		active, doubts = true, append(doubts, service.Doubt{Why: err.Error(), Remedy: "unmount it on " + self + ", and remove it from /etc/fstab"})
 	}
 	s.sweeps.spec, s.sweeps.next = sv, rt.Now().Add(sweepEvery)
 	if len(doubts) == 0 {

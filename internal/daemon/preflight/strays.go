@@ -41,13 +41,18 @@ func (b *Checker) probeNewAgents(ctx context.Context, next, now *cluster.Spec, i
 				continue
 			}
 			g.Go(func() error {
+				o := api.Obstacle{Service: sv.Name, Where: fmt.Sprintf("process %q ocf", p.Name)}
 				if ocf.Probe(ctx, &sv, p, b.agentGroup()).Active() { // the periodic probes report an unknown state
-					mu.Lock()
-					defer mu.Unlock()
-					out = append(out, api.Obstacle{Service: sv.Name, Where: fmt.Sprintf("process %q ocf", p.Name),
-						What:   p.OCF + " reports that the resource is already active, so it could run on two nodes",
-						Remedy: "stop it on that node, and make sure that it does not start at boot"})
+					o.What = p.OCF + " reports that the resource is already active, so it could run on two nodes"
+					o.Remedy = "stop it on that node, and make sure that it does not start at boot"
+				} else if err := residue.FindAgentMounts(p); errors.Is(err, residue.ErrForeign) {
+					o.What, o.Remedy = err.Error(), "unmount it on that node, and remove it from /etc/fstab"
+				} else {
+					return nil
 				}
+				mu.Lock()
+				defer mu.Unlock()
+				out = append(out, o)
 				return nil
 			})
 		}

@@ -1,0 +1,45 @@
+package residue
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/hanode/hanode/cluster"
+)
+
+// devicePath translates the ways in which mount(8) can name a device to the links of udev.
+func devicePath(name string) string {
+	for prefix, by := range map[string]string{"-U": "uuid", "--uuid": "uuid", "UUID=": "uuid", "PARTUUID=": "partuuid",
+		"-L": "label", "--label": "label", "LABEL=": "label", "PARTLABEL=": "partlabel"} {
+		if id, ok := strings.CutPrefix(name, prefix); ok {
+			return "/dev/disk/by-" + by + "/" + strings.Trim(id, ` ="`)
+		}
+	}
+	return name
+}
+
+// deviceOf returns the block device that a process mounts with the agent Filesystem, or nil.
+func deviceOf(p *cluster.ProcessSpec) *device {
+	if p.OCF != "heartbeat:Filesystem" {
+		return nil
+	}
+	d, _ := findDevice(devicePath(p.Params["device"])) // it may be an NFS export, or a volume that is not activated here
+	return d
+}
+
+// FindAgentMounts returns an error if the device of a Filesystem agent is mounted on this node. The agent's own probe looks only at its
+// directory. Cluster file systems may be mounted on several nodes.
+func FindAgentMounts(processes ...*cluster.ProcessSpec) error {
+	for _, p := range processes {
+		d := deviceOf(p)
+		if d == nil {
+			continue
+		}
+		if found, err := mountsOf(d, ""); err != nil {
+			return err
+		} else if len(found) > 0 && found[0].Type != "gfs2" && found[0].Type != "ocfs2" {
+			return fmt.Errorf("%s is mounted on %s, but %w", p.Params["device"], found[0].Point, ErrForeign)
+		}
+	}
+	return nil
+}
