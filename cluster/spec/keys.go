@@ -153,7 +153,7 @@ func serviceBlock() *Block {
 				Level: 3, Scope: PerBlock, field: at(func(s *S) any { return &s.Healthy })},
 			detectionKey(),
 			{Name: "cold_start_wait", Type: Duration, Default: time.Minute, Max: day, Class: Live,
-				Doc:   "After all nodes were down, how long a service with data waits for its previous active node before it starts on another in-sync node.",
+				Doc:   "After all nodes were down, how long a service with data waits for its previous active node before it starts on another in-sync node that has not rebooted.",
 				Level: 3, Scope: PerBlock, field: at(func(s *S) any { return &s.ColdStartWait })},
 			{Name: "alone_ack", Type: Word, Default: "disk", Values: []string{"disk", "memory"}, Class: NextGrant,
 				Doc:   "Write durability while no standby is in sync. With disk, a write is acknowledged after the local journal has been flushed to disk. With memory, it is acknowledged before the flush, so a power loss can lose it.",

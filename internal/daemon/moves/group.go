@@ -149,7 +149,7 @@ func (m *SiteMove) compareGroup(ctx context.Context) ([]handed, error) {
 		for i, s := range m.Unit {
 			h, err := m.unfedHeir(s.Name, all, asked, m.Heirs[i].Node)
 			if _, passes := commit.Passes(err); passes && all.Restarting(s) {
-				err = commit.Passing(err, "the volume server of "+s.Name+" to restart", decide.GroupComparesFor)
+				err = commit.Passing(err, "the replicas of "+s.Name+" to report their last write", decide.GroupComparesFor)
 			}
 			if err != nil {
 				return nil, err

@@ -129,7 +129,12 @@ func (m *SiteMove) awaitResumed(ctx context.Context, cause error) (*api.Outcome,
 			return nil, nil
 		}
 	}
-	return nil, nil
+	if ctx.Err() != nil {
+		return nil, nil
+	}
+	return nil, &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s was released to %s, which has not confirmed that it is running", survey.Subject(s), s.Peer),
+		Why: fmt.Sprintf("the connection to %s failed during the move. %s is reachable, but has not completed the start within %v", heir, s.Peer, resumedWithin),
+		Do:  fmt.Sprintf("check power and network on %s. hanode status at %s shows what is down, and the command that starts it", heir, s.Peer)}
 }
 
 // servingNode returns the node of a site that reports that it runs a service, or "".

@@ -121,6 +121,23 @@ func TestASiteMoveThatLosesItsTargetLosesNothing(t *testing.T) {
 	}
 }
 
+func TestASiteMoveThatCannotContinueNamesTheFailedNode(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		s := startTwoSites(w, "c d w", "db")
+		bubble.Do(s.on["d"], api.OpDrain, api.MemberRequest{Name: "d"})
+		go func() {
+			for began := time.Now(); s.lockOn("c").Holder.Node == 0 && time.Since(began) < 2*time.Second; {
+				time.Sleep(200 * time.Microsecond)
+			}
+			s.on["c"].PowerOff()
+		}()
+		_, err := bubble.Try(s.on["a"], api.OpSiteSwitchover, api.SiteMoveRequest{Service: "db"})
+		if err == nil || !strings.Contains(api.AsError(err).Why, "the connection to c failed during the move. lyon is reachable") {
+			w.Errorf("the command returns %v", err)
+		}
+	})
+}
+
 func TestAConcessionCodeExpiresWithTheDaemonAndCanBeRenewed(t *testing.T) {
 	bubble.Run(t, func(w *bubble.World) {
 		s := startTwoSites(w, "c", "db")
