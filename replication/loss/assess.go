@@ -45,7 +45,7 @@ func (s *assessment) examine(r *Replica) {
 	if s.destroys(r) {
 		undecided = s.compare(r, &loss)
 	}
-	if (r.Reached.Seq > 0 || r.Distrusted != "") && !slices.ContainsFunc(s.remaining, func(k *Replica) bool { return k.Usable() && k.accountsFor(r) }) {
+	if (r.Reached.Seq > 0 || r.Distrusted != "") && !slices.ContainsFunc(s.remaining, func(k *Replica) bool { return k.isEvidence() && k.accountsFor(r) }) {
 		s.uncovered = append(s.uncovered, r)
 	}
 	if s.act.Kind == Remove {
@@ -70,6 +70,11 @@ func (s *assessment) examine(r *Replica) {
 	}
 }
 
+// isEvidence reports whether a remaining replica can prove that data survives.
+func (r *Replica) isEvidence() bool {
+	return r.Usable() && (!r.Released || r.Active) && r.Distrusted == ""
+}
+
 // destroys reports whether the action takes away the data that r has now.
 func (s *assessment) destroys(r *Replica) bool {
 	if s.act.Kind == Invalidate {
@@ -83,7 +88,7 @@ func (s *assessment) compare(r *Replica, loss *Loss) (undecided []string) {
 	var best *Replica
 	var shared uint64
 	for _, k := range s.remaining {
-		if !k.Usable() || k.Released && !k.Active || k.Distrusted != "" {
+		if !k.isEvidence() {
 			continue
 		}
 		seq, known := Shared(r, k)

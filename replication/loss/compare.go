@@ -1,13 +1,17 @@
 package loss
 
-import "github.com/hanode/hanode/replication"
+import (
+	"slices"
+
+	"github.com/hanode/hanode/replication"
+)
 
 // Shared returns the sequence up to which other has the operations of r. Both must be reachable.
 // known is false if they cannot be compared because a history is missing or no longer reaches back.
 func Shared(r, other *Replica) (seq uint64, known bool) {
 	last := r.Position.Seq
 	switch {
-	case !r.HasData || !other.HasData:
+	case !r.HasData || !other.HasData, missedAlteration(r, other), missedAlteration(other, r):
 		return 0, true
 	case r.NoHistory || other.NoHistory:
 		return last, containsPosition(other, r)
@@ -22,10 +26,19 @@ func Shared(r, other *Replica) (seq uint64, known bool) {
 		otherLast = max(otherLast, last)
 	}
 	seq, _ = replication.Fork(r.History.Cut(last), last, other.History.Cut(otherLast), otherLast)
-	if other.History.AlteredAfter(seq) { // its records no longer prove what its files contain
-		return 0, true
-	}
 	return seq, true
+}
+
+// missedAlteration reports whether other descends from the promotion of a distrusted replica, and r does not. Their common records then
+// prove nothing about their files.
+func missedAlteration(r, other *Replica) bool {
+	oldest := r.Position.Epoch
+	if len(r.History) > 0 {
+		oldest = r.History[0].Epoch
+	}
+	return slices.ContainsFunc(other.History, func(t replication.Turn) bool {
+		return t.Altered && t.Epoch > oldest && !slices.ContainsFunc(r.History, func(own replication.Turn) bool { return own.Epoch == t.Epoch })
+	})
 }
 
 // Missing counts the operations of r that other does not have. known is as for Shared.

@@ -2,7 +2,6 @@ package loss
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/hanode/hanode/cluster"
@@ -65,11 +64,10 @@ func NeedsNewGrant(f *cluster.Facts, openedIn cluster.Epoch) bool {
 
 // WhyHeld returns why a replica must not be overwritten with the data of a source, or "" if it may be. For forced, see Follow.
 func WhyHeld(r, source Replica, forced cluster.Epoch) string {
-	fork, _ := Shared(&r, &source)
 	switch {
 	case r.Released, !r.Usable() && r.Damaged == nil && r.Reached.Seq == 0: // a repair has already passed the gate
 		return ""
-	case r.HasData && source.History.AlteredAfter(fork):
+	case r.HasData && (missedAlteration(&r, &source) || missedAlteration(&source, &r)):
 		return "the service was forced to start from a replica that had been changed outside hanode, so this one may have the only intact copy of some files"
 	case r.Damaged != nil && !source.contains(*r.Damaged), !source.accountsFor(&r):
 		return "it is damaged, and may have writes that the active node does not have"
@@ -103,19 +101,17 @@ func (r *Replica) accountsFor(other *Replica) bool {
 		}
 		p = other.Position
 	}
-	altered := slices.ContainsFunc(r.History, func(t replication.Turn) bool { return t.Altered && t.Epoch > p.Epoch })
-	switch {
-	case p.Seq == 0, !altered && r.contains(p):
-		return true
-	case altered:
-		return false
-	}
-	for i, next := range r.History[min(1, len(r.History)):] {
-		if turn := r.History[i]; turn.Epoch == p.Epoch && turn.Gen == p.Gen {
-			return min(turn.Replicated, next.Inherited) >= replication.AllSynced
+	proven := r.contains(p)
+	var before replication.Turn
+	for _, turn := range r.History {
+		// A receipt can be behind its replica, so every later promotion must have had all synced writes.
+		if promotion := turn.Epoch > max(p.Epoch, before.Epoch) && turn.Gen > before.Gen; promotion && turn.Inherited < replication.AllSynced {
+			return p.Seq == 0
 		}
+		proven = proven || before.Epoch == p.Epoch && before.Gen == p.Gen && min(before.Replicated, turn.Inherited) >= replication.AllSynced
+		before = turn
 	}
-	return false
+	return proven || p.Seq == 0
 }
 
 // Tail describes the operations of a replica that its source does not have.

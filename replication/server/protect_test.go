@@ -220,6 +220,8 @@ func TestAForcedChangeIsRevertedByForcingTheIntactReplica(t *testing.T) {
 			b.a.write("new", "file")
 			b.a.open()
 			b.b.force()
+			b.a.awaitHeld("only intact copy")
+			b.a.discard()
 			b.settle()
 			b.a.wantContent("data/tree/orders", "right")
 			wantEqual(b, "the new file was saved", b.a.onlySet().Kept > 0, true)

@@ -390,5 +390,7 @@ func TestAReplicaThatCannotBeExaminedReportsItsReceipt(t *testing.T) {
 		r.must(os.WriteFile(r.v.receiptFile(), fmt.Appendf(nil, "%08x%s", crc32.ChecksumIEEE(receipt), receipt), 0o600))
 		r.inject("status", hangs)
 		r.equal("position", r.v.Replica(r.Context()).Reached, cluster.Position{Seq: 7})
+		r.must(r.v.Replace(r.Context(), nil, 0))
+		r.equal("position after a replace", server.Reached(r.v.receiptFile()), cluster.Position{})
 	})
 }

@@ -228,6 +228,9 @@ func (v *Copy) Replace(ctx context.Context, here []string, judgedIn cluster.Epoc
 				return fmt.Errorf("cannot delete the replica in %s: %w", dir, err)
 			}
 		}
+		if err := os.RemoveAll(v.receiptFile()); err != nil { // the new replica would be behind it
+			return err
+		}
 		_, err := v.keep(func(k *disks.Kept) { k.Made = nil })
 		return err
 	})
