@@ -4,10 +4,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	. "github.com/hanode/hanode/internal/test/handlertest"
+	"github.com/hanode/hanode/replication/loss"
 )
 
 var (
@@ -82,6 +85,11 @@ func TestForce(t *testing.T) {
 	try("in sync", r, `log.Decision.Sentence~confirmed that b is powered off | log.Decision.Lost=writes that only b has
 		Text=db is now assigned to a, epoch 2`, bLost)
 	try("behind", r, `log.Decision.Lost~only b has; *4 operations | Text~divergent set | Next~divergent list`, behind)
+	try("no disk", r, `refused~a cannot open its replica`, bLost, Inventory("a", "b"),
+		Report("db", "a", func(r *decide.Report) { r.Replica = cluster.ReplicaFailed }))
+	changed := All(behind, EditInventory("a", func(r *loss.Replica) { r.Distrusted = "a job ran" }))
+	try("distrusted", r, `log | Text~stay unchanged until you discard`, changed)
+	try("plan for a distrusted replica", to(Plan, "a"), `Plan.Warnings~may be damaged, because a job ran`, changed)
 	try("never started", to(Alice, "a"), `log.Decision.Lost=writes that are missing on a | !From`)
 	try("own replica", to(Alice, "a"), `log.Decision.Sentence~from its own replica`, onA, Unhealthy("db", "a"))
 	try("plan", to(Plan, "a"), `Plan.Risk.Text~out of sync for up to*b is unreachable and may have more*split brain`,

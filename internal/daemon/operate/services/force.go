@@ -63,6 +63,12 @@ func (b *Handlers) Force(ctx context.Context, r api.ForceRequest, _ api.Progress
 	if target := inv.Find(r.To); s.AwaitsFirstStart() && target != nil && !target.HasData {
 		return nil, api.Refusal(what, r.To+" has no usable data of the service", "run hanode service start "+r.Service+", which says how to provide any missing files")
 	}
+	if look, _ := c.Look(s.No); look.Facts != nil && look.Facts.Reports[to.No].Replica == cluster.ReplicaFailed {
+		if target := inv.Find(r.To); target != nil && !target.Reachable {
+			return nil, api.Refusal(what, r.To+" cannot open its replica, and forcing it would invalidate all other replicas. "+target.Why,
+				"mount or repair its disk, or choose another node")
+		}
+	}
 	plan := forcePlan(&r, old, risk, inv)
 	if r.Plan {
 		return &api.Outcome{Service: r.Service, Plan: b.Commits.Based(plan)}, nil
