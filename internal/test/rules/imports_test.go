@@ -147,7 +147,7 @@ var mayImport = map[string][]string{
 	"internal/daemon/status": {"cluster", "failover/alarm", "failover/decide", "failover/notify", "failover/plan", "failover/service", "internal/api",
 		"internal/base/smallfile", "internal/daemon/local", "internal/daemon/membership", "internal/daemon/peers", "internal/daemon/restorepoints",
 		"internal/daemon/site", "internal/daemon/snapshot", "internal/daemon/tickets", "replication"},
-	"internal/daemon/preflight": {"cluster", "replication/loss", "replication/server", "internal/base/boottime", "failover/agent", "failover/power", "failover/residue", "failover/supervise/launch",
+	"internal/daemon/preflight": {"cluster", "replication/tree", "replication/loss", "replication/server", "internal/base/boottime", "failover/agent", "failover/power", "failover/residue", "failover/supervise/launch",
 		"failover/supervise/ocf", "failover/supervise/unit", "internal/api", "internal/base/cgroup", "internal/daemon/disks", "internal/daemon/local",
 		"internal/daemon/platform", "internal/daemon/snapshot", "internal/daemon/status", "netid/name", "netid/vip"},
 	"internal/daemon/verification": {"failover/supervise/ocf", "failover/residue", "internal/base/cgroup", "cluster", "failover/supervise/launch", "internal/api", "internal/base/smallfile", "internal/daemon/commit",

@@ -136,7 +136,7 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 				"because an image caches writes that were not fsynced", s.Name, s.ImageCache(), s.MaxLoss))
 		}
 	}
-	notes = slices.Concat(siteWarnings, notes, pendingModes(changes))
+	notes = slices.Concat(siteWarnings, notes, pendingModes(now, next, changes))
 	if r.Plan {
 		plan.Warnings = append(plan.Warnings, notes...)
 		b.addMoves(plan, moves)

@@ -1,19 +1,14 @@
 package specs
 
 import (
-	"fmt"
-	"strings"
 	"testing"
 
-	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/cluster/spec"
+	. "github.com/hanode/hanode/internal/test/handlertest"
 )
 
 func TestApplySaysThatANewModeIsNotInEffectYet(t *testing.T) {
-	with := func(mode string) *cluster.Spec {
-		return &cluster.Spec{Services: []cluster.ServiceSpec{{Name: "db", Volumes: []cluster.VolumeSpec{{Name: "data", Mode: mode}}}}}
+	with := func(mode string) string {
+		return db("volume \"data\" {\npath = \"/srv/db\"\nmode = \"" + mode + "\"\n}")
 	}
-	if got := fmt.Sprint(pendingModes(spec.Diff(with("async"), with("sync")))); !strings.Contains(got, `volume "data" of db keeps the mode "async"`) {
-		t.Errorf("the notes are %s", got)
-	}
+	applying(t, Spec(with("async")))("to sync", apply(with("sync")), `log | Text~mode sync of db/data takes effect when`)
 }

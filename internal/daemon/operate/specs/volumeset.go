@@ -13,6 +13,7 @@ import (
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/operate/services"
+	"github.com/hanode/hanode/internal/daemon/preflight"
 )
 
 // This file checks and announces changes to the volumes and the nodes of a service that already has data.
@@ -215,11 +216,13 @@ func (m plannedMove) String() string {
 }
 
 // pendingModes notes the changes of a replication mode that a running service does not use yet.
-func pendingModes(changes []spec.Change) (notes []string) {
-	for _, c := range changes {
-		restarts := slices.ContainsFunc(changes, func(o spec.Change) bool { return o.Service == c.Service && o.Class == spec.NeedsStop })
-		if volume, ok := strings.CutSuffix(c.Key, " mode"); ok && strings.HasPrefix(volume, "volume ") && !restarts {
-			notes = append(notes, fmt.Sprintf("%s of %s keeps the mode %s until the service moves, or is stopped and started", volume, c.Service, c.Old))
+func pendingModes(now, next *cluster.Spec, changes []spec.Change) (notes []string) {
+	for _, is := range next.Services {
+		restarts := slices.ContainsFunc(changes, func(c spec.Change) bool { return c.Service == is.Name && c.Class == spec.NeedsStop })
+		for _, v := range is.Volumes {
+			if was := preflight.VolumeOf(now.Service(is.Name), v.Name); was != nil && was.Mode != v.Mode && !restarts {
+				notes = append(notes, fmt.Sprintf("the mode %s of %s/%s takes effect when the service moves, or is stopped and started", v.Mode, is.Name, v.Name))
+			}
 		}
 	}
 	return notes
