@@ -32,3 +32,13 @@ func TestAReplicaInRepairIsHeldAgainstAnOlderActive(t *testing.T) {
 		t.Error("it is held for operations that it has already saved or discarded")
 	}
 }
+
+func TestTheLagOfADistrustedRemoteReplicaIsUnknown(t *testing.T) {
+	s := &standbyCopy{copyRun: &copyRun{cfg: Config{Journal: newGroup(t, 1).nodes[0].j}}}
+	s.away, s.reach.At = new(cluster.Source), 5
+	for _, s.disk.state.Distrusted = range []string{"", "changed"} {
+		if _, known := s.reachLocked().Age(9); known != (s.disk.state.Distrusted == "") {
+			t.Errorf("distrusted %q, but known is %v", s.disk.state.Distrusted, known)
+		}
+	}
+}

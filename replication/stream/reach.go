@@ -69,6 +69,9 @@ func (s *standbyCopy) reachLocked() *Reach {
 	} else if s.disk.state.Inconsistent {
 		r.At = 0
 	}
+	if s.disk.state.Distrusted != "" { // it may be missing writes of any age
+		r.At = 0
+	}
 	return &r
 }
 

@@ -163,6 +163,9 @@ func (v *Copy) Standing(ctx context.Context) Standing {
 	if st.Promotable { // it may have failed to follow, but it can serve
 		s.WhyNot, s.Unreached = "", cmp.Or(st.Failed, s.Unreached)
 	}
+	if st.Distrusted != "" {
+		s.Unreached = "its replica starts only with hanode force, because " + st.Distrusted
+	}
 	if s.InRepair = st.Inconsistent != ""; st.Preserved != nil {
 		s.Pos, s.Following = *st.Preserved, false
 	}
