@@ -21,6 +21,7 @@ type VolumeChange struct {
 	Epoch   cluster.Epoch `json:"epoch"`             // the last one with the earlier volumes
 	Before  []string      `json:"before"`            // their names
 	Adopted []string      `json:"adopted,omitempty"` // added volumes whose files only this replica had
+	New     []string      `json:"new,omitempty"`     // added volumes that are empty or adopted here, whatever an earlier volume of that name had
 }
 
 // VolumeChanges are in ascending order of their epochs.
@@ -38,10 +39,20 @@ func (c VolumeChanges) Epoch() cluster.Epoch {
 func (c VolumeChanges) Add(next VolumeChange, oldest cluster.Epoch) VolumeChanges {
 	if len(c) > 0 && c.Epoch() >= next.Epoch { // no record was written in between
 		last := c[len(c)-1]
-		next = VolumeChange{Epoch: last.Epoch, Before: last.Before, Adopted: slices.Concat(last.Adopted, next.Adopted)}
+		next = VolumeChange{Epoch: last.Epoch, Before: last.Before, Adopted: slices.Concat(last.Adopted, next.Adopted), New: slices.Concat(last.New, next.New)}
 		c = c[:len(c)-1]
 	}
 	return append(slices.DeleteFunc(slices.Clone(c), func(x VolumeChange) bool { return x.Epoch < oldest }), next)
+}
+
+// NewAfter returns the new volumes of a change that no record follows. last is the epoch of the replica's last record.
+func (c VolumeChanges) NewAfter(last cluster.Epoch) (names []string) {
+	for _, x := range c {
+		if x.Epoch >= last {
+			names = append(names, x.New...)
+		}
+	}
+	return names
 }
 
 // NamesIn returns the volumes that the records of an epoch refer to, or nil for the current ones.

@@ -2,6 +2,7 @@ package loss
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/hanode/hanode/cluster"
@@ -74,7 +75,9 @@ func WhyHeld(r, source Replica, forced cluster.Epoch) string {
 	case r.Damaged != nil && len(r.Adopted) == 0:
 		return ""
 	}
-	switch a := Follow("", r, source, forced); {
+	switch a, replaced := Follow("", r, source, forced), replacedVolume(&r, &source); {
+	case a.Safe() && replaced != "":
+		return "it has the files of an earlier volume " + replaced + ", which was removed and then added again without them"
 	case a.Safe():
 		return ""
 	case len(a.Losses) > 0 && len(a.Losses[0].Adopted) > 0:
@@ -84,6 +87,19 @@ func WhyHeld(r, source Replica, forced cluster.Epoch) string {
 	default:
 		return fmt.Sprintf("it has %d operations that the active node does not have, and they cannot be saved as a divergent set because some are no longer in its journal", a.Operations)
 	}
+}
+
+// replacedVolume returns a volume in which r has files, although the source has recreated it since their last common record.
+func replacedVolume(r, source *Replica) string {
+	fork, _ := Shared(r, source)
+	for _, turn := range source.History[len(source.History.Cut(fork)):] {
+		for name := range strings.FieldsSeq(turn.NewVolumes) {
+			if fork > 0 && slices.Contains(r.Filled, name) {
+				return name
+			}
+		}
+	}
+	return ""
 }
 
 func (r *Replica) contains(p cluster.Position) bool {

@@ -44,6 +44,8 @@ type Replica struct {
 	Damaged *cluster.Position `json:"damaged,omitempty"`
 	// Reached is the position in its receipt, if it is behind that or cannot be opened. Its files may still contain those operations.
 	Reached cluster.Position `json:"reached,omitzero"`
+	// Filled names the volumes that contain files. Only the gate and Start use it.
+	Filled []string `json:"filled,omitempty"`
 	// Adopted lists the volumes with files that no operation has created.
 	Adopted []Adoption `json:"adopted,omitempty"`
 

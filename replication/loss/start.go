@@ -10,7 +10,6 @@ import (
 type Stored struct {
 	Replica           // is empty if the service already has volumes, because the log then knows which replicas are in sync
 	Missing  []string `json:"missing,omitempty"`  // volumes that would be created empty
-	Filled   []string `json:"filled,omitempty"`   // volumes that contain files
 	Unserved []string `json:"unserved,omitempty"` // volumes that were just adopted
 }
 

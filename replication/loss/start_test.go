@@ -11,7 +11,7 @@ func TestVolumesStartOnlyFromTheNewestFiles(t *testing.T) {
 	first := replication.History{{Epoch: 1, First: 1}}
 	second := first.Append(replication.Turn{Epoch: 2, First: 6})
 	at := func(h replication.History, seq uint64, change ...func(*Stored)) Stored {
-		s := Stored{Filled: []string{"data"}, Replica: Replica{Reachable: true, HasData: true, Consistent: true, Origin: "o", History: h, Position: h.Last(seq)}}
+		s := Stored{Replica: Replica{Filled: []string{"data"}, Reachable: true, HasData: true, Consistent: true, Origin: "o", History: h, Position: h.Last(seq)}}
 		for _, f := range change {
 			f(&s)
 		}

@@ -197,3 +197,30 @@ func TestAnIsolatedStandbyClaimsNoRestorePoints(t *testing.T) {
 		}
 	})
 }
+
+func TestAReplicaThatMissedTheRemovalOfAVolumeKeepsItsLastCopy(t *testing.T) {
+	for _, lost := range []bool{false, true} {
+		simulate(t, func(b *testbed) {
+			b.pairWithLogs()
+			b.b.stopSynced()
+			b.a.setVolumes("data")
+			if b.a.open().promote(); lost {
+				b.must(os.RemoveAll(b.a.path("logs")))
+			}
+			b.a.setVolumes("data", "logs")
+			b.a.open().promote()
+			if b.b.open(); lost {
+				b.b.awaitHeld("earlier volume logs")
+				b.b.wantContent("logs/tree/wal", "first")
+				b.b.discard()
+			}
+			b.settle()
+			wantEqual(b, "the history", b.b.stored().History, b.a.stored().History)
+			b.a.writeLogs("later")
+			b.b.kill()
+			b.a.open().promote()
+			b.b.open()
+			b.settle()
+		})
+	}
+}

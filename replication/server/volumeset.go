@@ -98,8 +98,11 @@ func (w *works) convert(ctx context.Context, st *journal.State, set volumeSet) (
 	}
 	if epoch := max(st.Epoch, w.journal.Last().Epoch); epoch != 0 {
 		adopted := slices.DeleteFunc(slices.Clone(set.found), func(name string) bool { return !w.hasOwnFiles(name) })
+		fresh := slices.DeleteFunc(slices.Clone(set.added), func(name string) bool {
+			return w.treeOf(name).Count() > 1 && !slices.Contains(w.start.Adopted, name)
+		})
 		st.Discard = nil // it named the data of the earlier volumes
-		st.Changes = st.Changes.Add(journal.VolumeChange{Epoch: epoch, Before: namesOf(before), Adopted: adopted}, st.History.Last(w.journal.First()).Epoch)
+		st.Changes = st.Changes.Add(journal.VolumeChange{Epoch: epoch, Before: namesOf(before), Adopted: adopted, New: fresh}, st.History.Last(w.journal.First()).Epoch)
 	}
 	w.h.log.Info("the set of volumes has changed", "from", namesOf(before), "to", names)
 	return warnings, nil

@@ -69,6 +69,7 @@ type Tree interface {
 	SyncChanged() error // Sync, for a caller that a program waits for
 	StoreTimes() error  // what is applied survives the death of the process
 	WriteBehind()
+	Count() int // inodes, including the root
 	MaxID() replication.FileID
 	SetIDBase(replication.FileID)
 }

@@ -66,6 +66,11 @@ func (s *standbyCopy) atStakeLocked() loss.Replica {
 	if p := s.disk.state.Preserved; p != nil { // the rest was saved or discarded when the repair began
 		r.History, r.Position, r.JournalFrom, r.HasData = p.History.Cut(p.Shared), p.History.Last(p.Shared), p.Shared+1, p.Shared > 0
 	}
+	for _, v := range s.cfg.Volumes {
+		if r.Consistent && v.Tree.Count() > 1 {
+			r.Filled = append(r.Filled, v.Name)
+		}
+	}
 	r.Node, r.NoHistory = "replica", false
 	return r
 }

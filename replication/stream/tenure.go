@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication"
@@ -70,6 +71,7 @@ func (s *Stream) ready(epoch cluster.Epoch) error {
 	turn := s.cfg.newTurn(cluster.Position{Epoch: epoch, Gen: gen, Seq: last + 1})
 	turn.Inherited, turn.Altered = inherited, altered
 	err = s.disk.store(func(st *journal.State) {
+		turn.NewVolumes = strings.Join(st.Changes.NewAfter(st.History.Last(last).Epoch), " ")
 		st.Epoch, st.Gen, st.NextID, st.Clean = epoch, gen, base, false
 		if dirty || st.UncleanAt > last { // a rollback can leave it beyond the journal
 			st.UncleanAt = last + 1

@@ -123,5 +123,6 @@ func TestANodeReportsWhatItHasOfAddedVolumes(t *testing.T) {
 	must(t, os.MkdirAll(sv.Volumes[2].Backing+"/tree/files", 0o700))
 	got, err := b.stored(t.Context(), nil, &cluster.Spec{Services: []cluster.ServiceSpec{sv}})
 	must(t, err)
-	wantText(t, string(got), `"missing":["missing"],"filled":["filled"]`)
+	wantText(t, string(got), `"missing":["missing"]`)
+	wantText(t, string(got), `"filled":["filled"]`)
 }

@@ -13,7 +13,7 @@ import (
 
 // storedUpTo is a node's report of a replica of the service "shop" that ends at an operation.
 func storedUpTo(node string, seq uint64) json.RawMessage {
-	encoded, _ := json.Marshal(map[string]loss.Stored{"shop": {Filled: []string{"logs"}, Replica: loss.Replica{Node: node, Reachable: true, HasData: true,
+	encoded, _ := json.Marshal(map[string]loss.Stored{"shop": {Replica: loss.Replica{Filled: []string{"logs"}, Node: node, Reachable: true, HasData: true,
 		Consistent: true, History: replication.History{{Epoch: 1, First: 1}}, Position: cluster.Position{Epoch: 1, Seq: seq}}}})
 	return encoded
 }
