@@ -71,7 +71,7 @@ func New(cfg Config) *Backend {
 		Sites: cfg.Sites}}
 	b.Preflight = &preflight.Checker{Deps: preflight.Deps{Self: self, StateDir: cfg.Dir.Path, NoCgroups: cfg.NoCgroups,
 		Cluster: cfg.Member, Local: cfg.Services, Peers: others, DataID: cfg.DataID, ProbeFence: cfg.ProbeFence,
-		AgentGroup: cfg.AgentGroup, Untracked: cfg.Untracked}}
+		AgentGroup: cfg.AgentGroup, Untracked: cfg.Untracked, LocalSpec: cfg.LocalSpec}}
 	b.Verifier = verification.New(verification.Deps{Self: self, StateDir: cfg.Dir.Path, Group: cfg.Group,
 		NoCgroups: cfg.NoCgroups, Log: cfg.Log, Cluster: cfg.Member, Local: cfg.Services, API: b, Peers: others,
 		Reporter: b.Reporter, Member: cfg.Member, Sites: cfg.Sites, AgentGroup: cfg.AgentGroup})

@@ -20,7 +20,8 @@ type Deps struct {
 
 	Peers peerDirectory
 
-	DataID     func(backing string) (string, error) // the cluster ID that a replica carries
+	DataID     func(backing string) (string, error)          // the cluster ID that a replica carries
+	LocalSpec  func(cluster.ServiceSpec) cluster.ServiceSpec // redirects directories in simulated time; may be nil
 	ProbeFence func(ctx context.Context, d *cluster.FenceDeviceSpec, target string) error
 	AgentGroup func() *cgroup.Group // for OCF actions that belong to no service; may be nil
 	Untracked  func() error         // why escaped processes cannot be followed; may be nil

@@ -27,6 +27,19 @@ func NewVolumes(was, is *cluster.ServiceSpec) []cluster.VolumeSpec {
 	return slices.DeleteFunc(slices.Clone(is.Volumes), func(v cluster.VolumeSpec) bool { return VolumeOf(was, v.Name) != nil })
 }
 
+// local gives the services the directories of this node.
+func (b *Checker) local(next *cluster.Spec) *cluster.Spec {
+	if b.LocalSpec == nil {
+		return next
+	}
+	own := *next
+	own.Services = nil
+	for _, s := range next.Services {
+		own.Services = append(own.Services, b.LocalSpec(s))
+	}
+	return &own
+}
+
 // stored encodes a loss.Stored for each service that gains volumes on this node, by name.
 func (b *Checker) stored(ctx context.Context, now, next *cluster.Spec) (json.RawMessage, error) {
 	ctx, cancel := context.WithTimeout(ctx, serverExit)

@@ -39,10 +39,10 @@ func (b *Checker) Validate(ctx context.Context, r api.ValidateRequest) (*api.Val
 		})
 	}()
 	out := &api.Validation{Node: env.Name}
-	out.Stored, err = b.stored(ctx, now, next) // first, because it waits for removed volumes to be unmounted
+	out.Stored, err = b.stored(ctx, now, b.local(next)) // first, because it waits for removed volumes to be unmounted
 	found := append(spec.Validate(next, env), sharedUnits(all, now, env.Name, func(name string) string { return systemd.PrimaryName(ctx, name) })...)
 	unfenced, doubtful := thisMachine.unfenced(next.Services, now, Host{Node: env.Name, Services: all, Level: level, Untracked: b.whyUntracked})
-	for _, p := range slices.Concat(crowded, found, unfenced, b.unfit(next, env.Name), freshAddresses(next, now, macs, env.Name, found), freshNames(ctx, next, now, env.Name)) {
+	for _, p := range slices.Concat(crowded, found, unfenced, b.unfit(b.local(next), env.Name), freshAddresses(next, now, macs, env.Name, found), freshNames(ctx, next, now, env.Name)) {
 		out.Problems = append(out.Problems, api.Obstacle{Service: p.Service, Where: p.Where, What: p.What, Remedy: p.Remedy, InUse: p.InUse})
 	}
 	f := spec.Gather(next, env)

@@ -21,7 +21,7 @@ import (
 )
 
 // Path returns where this machine has a path below $DIR. The first machine has it exactly there. On the others, only
-// replicas and archives are redirected, so the checks of apply and verify see the directories of the first machine.
+// replicas and archives are redirected, so most checks of apply and verify see the directories of the first machine.
 func (m *Machine) Path(path string) string {
 	path = strings.Replace(path, "$DIR", m.w.Dir, 1)
 	if m.Addr.As4()[2] == 1 {

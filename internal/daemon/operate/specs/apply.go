@@ -13,9 +13,11 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/membership"
 	"github.com/hanode/hanode/internal/daemon/preflight"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
+	"github.com/hanode/hanode/replication/loss"
 )
 
 // Apply validates and then commits. An unchanged service is not touched.
@@ -93,6 +95,7 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 		idle = append(idle, omitted...)
 	}
 	var warnings []spec.Problem
+	var remote []loss.Answer
 	stored := storedFiles{}
 	if len(problems) == 0 {
 		problems, warnings = b.validateEverywhere(ctx, next, compiled, changed, stored, p)
@@ -105,6 +108,7 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 	if len(problems) == 0 {
 		there := b.checkThere(ctx, next, r.Text, changed, p)
 		problems, warnings = there.Problems, append(warnings, there.Warnings...)
+		remote = b.addRemoteFiles(ctx, next, stored, there.Stored)
 	}
 	if len(problems) == 0 {
 		refused, warned := b.checkFencing(ctx, now, next, &r, p)
@@ -140,13 +144,16 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 	if r.Plan {
 		plan.Warnings = append(plan.Warnings, notes...)
 		b.addMoves(plan, moves)
-		guard.Fill(plan, named)
+		guard.Fill(plan, named).Risk = inventory.RiskOf(append(guard.Answers, remote...)...)
 		b.Services.AddRestarts(plan, now, next)
 		plan.Discard = slices.DeleteFunc(plan.Discard, func(service string) bool { return slices.Contains(retired, service) })
 		for _, service := range released {
 			plan.Warnings = append(plan.Warnings, service+" will no longer have volumes. The files remain on disk; hanode volume release converts them to plain directories")
 		}
 		return &api.Outcome{Plan: b.Commits.Based(plan), Spec: version}, nil
+	}
+	for _, a := range remote {
+		notes = append(notes, a.Sentence)
 	}
 	if len(changes) == 0 && version > 0 && in.source == r.Text {
 		return &api.Outcome{Text: fmt.Sprintf("no changes: spec version %d is already in effect", version), Spec: version, Next: []string{"hanode status"}}, nil

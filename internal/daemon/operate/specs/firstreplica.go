@@ -1,9 +1,11 @@
 package specs
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
@@ -27,6 +29,47 @@ func (s storedFiles) add(v *api.Validation) error {
 		s[service] = append(s[service], r)
 	}
 	return err
+}
+
+// addRemoteFiles adds what the nodes of the second sites have reported to stored. It returns the risks that need no --discard, because
+// that site must not block this one, and its volume servers hold or save what the active node is missing (D23).
+func (b *Handlers) addRemoteFiles(ctx context.Context, next *cluster.Spec, stored, remote storedFiles) (risks []loss.Answer) {
+	st := b.Cluster.Snapshot().State()
+	for i := range next.Services {
+		is := &next.Services[i]
+		was := st.Compiled().Service(is.Name)
+		gains := len(preflight.NewVolumes(was, is)) > 0
+		var found []string
+		for _, g := range st.Guests {
+			if is.RemoteOf(g.Name, g.Site) == nil || len(is.Volumes) == 0 || !gains && was.OtherSite() == g.Site {
+				continue
+			}
+			at := slices.IndexFunc(remote[is.Name], func(s loss.Stored) bool { return s.Node == g.Name && s.Reachable })
+			switch {
+			case at < 0:
+				found = append(found, fmt.Sprintf("%s at %s has not reported whether it already has files of %s", g.Name, g.Site, is.Name))
+			case was == nil || len(was.Volumes) == 0 || was.OtherSite() == g.Site:
+				stored[is.Name] = append(stored[is.Name], remote[is.Name][at])
+			case !b.hasWritesOf(ctx, is.Name, &remote[is.Name][at]):
+				found = append(found, fmt.Sprintf("%s at %s has data of %s that this site may not have, so that replica will be held, or save a divergent set", g.Name, g.Site, is.Name))
+			}
+		}
+		if len(found) > 0 {
+			risks = append(risks, loss.Answer{Service: is.Name, Verdict: loss.Unknown, Sentence: strings.Join(found, ", and ")})
+		}
+	}
+	return risks
+}
+
+// hasWritesOf reports whether a current replica of a service contains a stored one.
+func (b *Handlers) hasWritesOf(ctx context.Context, service string, s *loss.Stored) bool {
+	if !s.HasData {
+		return len(s.Filled) == 0
+	}
+	return slices.ContainsFunc(b.Replicas.Inventories(ctx, []string{service})[0].Replicas, func(r loss.Replica) bool {
+		missing, known := loss.Missing(&s.Replica, &r)
+		return known && missing == 0
+	})
 }
 
 // guardFirstReplicas asks the loss rule whether the added volumes would start from the node that has their latest files.

@@ -117,6 +117,7 @@ func stillShared(s *snapshot.Shared) error {
 type blockCheck struct {
 	Problems, Warnings []spec.Problem
 	Facts              map[string][]spec.Facts // of its nodes, by service; older versions send none
+	Stored             storedFiles             // likewise
 }
 
 func remoteBlock(site string) string { return "remote " + strconv.Quote(site) }
@@ -124,7 +125,7 @@ func remoteBlock(site string) string { return "remote " + strconv.Quote(site) }
 // checkThere asks the other sites whether they could run the changed services. A site that does
 // not answer gives a warning only: the loss of a line never stops the work of this one.
 func (b *Handlers) checkThere(ctx context.Context, next *cluster.Spec, text string, changed []string, p api.Progress) (all blockCheck) {
-	all.Problems = b.tooSlow(ctx, next)
+	all.Problems, all.Stored = b.tooSlow(ctx, next), storedFiles{}
 	bySite := map[string][]site.Block{}
 	for _, name := range changed {
 		if other := next.Service(name).OtherSite(); other != "" {
@@ -140,7 +141,7 @@ func (b *Handlers) checkThere(ctx context.Context, next *cluster.Spec, text stri
 		} else if len(found.Problems) == 0 {
 			var names []string
 			for _, k := range bySite[other] {
-				names = append(names, k.Service)
+				names, all.Stored[k.Service] = append(names, k.Service), found.Stored[k.Service]
 			}
 			differences, warnings := b.compareWith(ctx, next, other, names, found.Facts)
 			found.Problems, found.Warnings = differences, append(found.Warnings, warnings...)
@@ -213,7 +214,8 @@ func (b *Handlers) checkBlocks(ctx context.Context, from site.Caller, blocks []s
 	if err != nil {
 		return out, err
 	}
-	found, warnings := b.validateEverywhere(ctx, next, compiled, names, storedFiles{}, nil)
+	out.Stored = storedFiles{}
+	found, warnings := b.validateEverywhere(ctx, next, compiled, names, out.Stored, nil)
 	for _, f := range found {
 		// A node may be down. In a network that spans both sites, the holder answers at the address.
 		if f.Where == "node" || f.InUse {
