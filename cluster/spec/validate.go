@@ -27,7 +27,8 @@ type NodeEnv struct {
 	Timezone    func(name string) error           // is the time zone known
 	File        func(path string) (string, error) // a digest of the file's content
 
-	Disk func(service string, d *cluster.DiskSpec) error // why a shared disk cannot be mounted
+	Disk     func(service string, d *cluster.DiskSpec) error // why a shared disk cannot be mounted
+	DiskUUID func(d *cluster.DiskSpec) string                // of its file system; "": unknown
 
 	// Mountable says why a volume cannot be mounted at its path with its bytes in its backing directory, each cause with its own remedy: What and Remedy are taken.
 	Mountable func(*cluster.ServiceSpec, *cluster.VolumeSpec) []Problem
@@ -45,6 +46,7 @@ type Facts struct {
 	Node  string            `json:"node"`
 	Users map[string]string `json:"users,omitempty"` // name: "uid:gid"
 	Files map[string]string `json:"files,omitempty"` // path: digest
+	Disks map[string]string `json:"disks,omitempty"` // device: UUID of its file system
 }
 
 // Validate says what stands in the way of running s on the member that env describes. It looks only at what concerns
@@ -309,7 +311,7 @@ func (c *inspection) regions(sv *cluster.ServiceSpec) {
 // Gather returns the facts of the member that env describes, for Compare. What could not be read is left out: Validate
 // tells it.
 func Gather(s *cluster.Spec, env NodeEnv) Facts {
-	f := Facts{Node: env.Name, Users: map[string]string{}, Files: map[string]string{}}
+	f := Facts{Node: env.Name, Users: map[string]string{}, Files: map[string]string{}, Disks: map[string]string{}}
 	for i := range s.Services {
 		sv := &s.Services[i]
 		if !contains(sv.Nodes, env.Name) {
@@ -329,6 +331,11 @@ func Gather(s *cluster.Spec, env NodeEnv) Facts {
 				digest = unreadableCode + err.Error()
 			}
 			f.Files[path] = digest
+		}
+		for _, d := range sv.Disks {
+			if env.DiskUUID != nil {
+				f.Disks[d.Device] = env.DiskUUID(&d)
+			}
 		}
 	}
 	return f

@@ -39,13 +39,7 @@ func (e *TypeError) Remedy() string {
 // CheckType compares the type of a disk with its superblock. It returns nil if the device cannot be read, because the standby of an
 // active/passive array may not be allowed to read it.
 func CheckType(d *cluster.DiskSpec) *TypeError {
-	read := make(chan []byte, 1)
-	go func() { read <- readHead(d.Device) }()
-	var head []byte
-	select {
-	case head = <-read:
-	case <-time.After(superblockWait):
-	}
+	head := awaitHead(d.Device)
 	if head == nil {
 		return nil
 	}
@@ -54,6 +48,27 @@ func CheckType(d *cluster.DiskSpec) *TypeError {
 		return nil
 	}
 	return &TypeError{Device: d.Device, Want: d.Type, Found: append(types, "")[0]}
+}
+
+// UUID returns the UUID of a disk's file system, or "" if the device cannot be read or has another type.
+func UUID(d *cluster.DiskSpec) string {
+	head := awaitHead(d.Device)
+	if head == nil || !slices.Contains(mountableAs(head), d.Type) {
+		return ""
+	}
+	id := head[map[string]int{"xfs": 0x20, "btrfs": 64<<10 + 0x20, "ext3": 1024 + 0x68, "ext4": 1024 + 0x68}[d.Type]:]
+	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:16])
+}
+
+func awaitHead(device string) []byte {
+	read := make(chan []byte, 1)
+	go func() { read <- readHead(device) }()
+	select {
+	case head := <-read:
+		return head
+	case <-time.After(superblockWait):
+		return nil
+	}
 }
 
 // readHead returns the beginning of a device, or nil. It bypasses the page cache: while another node writes to the disk, cached blocks become

@@ -23,6 +23,11 @@ func TestTheTypeIsComparedWithTheSuperblock(t *testing.T) {
 			if readHead(image) == nil {
 				t.Skip("the temporary directory does not support O_DIRECT")
 			}
+			if want, err := exec.Command("blkid", "-p", "-s", "UUID", "-o", "value", image).Output(); err == nil {
+				if got := UUID(&cluster.DiskSpec{Device: image, Type: accepted[0]}); got+"\n" != string(want) {
+					t.Errorf("the UUID is %s, but blkid says %s", got, want)
+				}
+			}
 			for _, name := range []string{"ext3", "ext4", "xfs", "btrfs"} {
 				err := CheckType(&cluster.DiskSpec{Device: image, Type: name})
 				if (err == nil) != slices.Contains(accepted, name) || err != nil && err.Found != append(accepted, "")[0] {

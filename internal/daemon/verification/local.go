@@ -24,7 +24,9 @@ import (
 )
 
 func thisMachine(d *Deps) *collect.Machine {
-	return &collect.Machine{Env: preflight.WithDiskTypes(preflight.Environment(d.Self, d.StateDir)), Group: cmp.Or(d.Group, api.DefaultGroup), NoCgroups: d.NoCgroups,
+	env := preflight.WithDiskTypes(preflight.Environment(d.Self, d.StateDir))
+	env.DiskUUID = residue.UUID
+	return &collect.Machine{Env: env, Group: cmp.Or(d.Group, api.DefaultGroup), NoCgroups: d.NoCgroups,
 		Run: run, UnitCommand: preflight.UnitCommand, Statfs: unix.Statfs, Adjtimex: unix.Adjtimex,
 		Inspect: func(ctx context.Context, services []cluster.ServiceSpec, beforeMove bool) map[verify.Aspect][]spec.Problem {
 			out := map[verify.Aspect][]spec.Problem{verify.Features: nil}

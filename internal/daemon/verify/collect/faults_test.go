@@ -411,6 +411,12 @@ var recoveryFaults = []fault{
 		b.f.Spec.Nodes = map[string]cluster.NodeSpec{"b": {Watchdog: "/dev/watchdog", Capacity: 100}}
 		b.must(os.Symlink(os.DevNull, b.mkdir("b/dev")+"/watchdog"))
 	}),
+	planted("fence.same-disk", refuse, func(b *bed) { b.b.Env.DiskUUID = func(*cluster.DiskSpec) string { return "two" } },
+		func(b *bed) {
+			b.sv.Disks = []cluster.DiskSpec{{Name: "san", Device: "/dev/sdx", Path: b.dir + "/san"}}
+			b.a.Env.DiskUUID = func(*cluster.DiskSpec) string { return "one" }
+			b.b.Env.DiskUUID = b.a.Env.DiskUUID
+		}),
 	planted("fence.shared-disk", fail, func(b *bed) {
 		b.b.Env.Disk = func(string, *cluster.DiskSpec) error { return errors.New("the device does not exist") }
 	},
