@@ -83,7 +83,7 @@ func (m *Mover) FollowFenced(ctx context.Context, s Switchover, p api.Progress,
 		return nil, err
 	}
 	r := s.Request
-	commit.TellStep(p, "%s was powered off, because it had not released the shared resources of %s", s.From.Name, r.Service)
+	commit.TellStep(p, "%s was fenced, because it had not released the shared resources of %s", s.From.Name, r.Service)
 	a := Arrival{Service: r.Service, To: r.To, Before: s.Epoch, Began: s.Began, Starting: BriefStart}
 	return m.AwaitArrival(ctx, a, p)
 }

@@ -146,7 +146,7 @@ func (n *Node) noteMove(cmd *state.Command, o state.Outcome) {
 // are carried out by the cluster too, but an operator has requested or configured them.
 func unplanned(d *state.Decision) bool {
 	switch {
-	case d.OrderedBy != "policy" || d.From == api.NoMember || d.From == d.To:
+	case d.OrderedBy != "policy" || d.From == api.NoMember || d.From == d.To, d.Kind == "start": // a recreated service starts "from" its last node
 		return false
 	case d.Kind == "switchover": // a node that is overloaded also switches over, and that is a fault
 		return d.Reason != shutdownReason(d.From)

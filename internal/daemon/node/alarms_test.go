@@ -17,6 +17,7 @@ func TestOnlyAFaultRaisesTheAlarmFailedOver(t *testing.T) {
 		{"switchover", "policy", shutdownReason("a"), false},
 		{"drain", "policy", "a is drained", false},
 		{"failback", "policy", "", false},
+		{"start", "policy", "", false},
 		{"failover", "root", "", false},
 	} {
 		if got := unplanned(&state.Decision{Kind: c.kind, OrderedBy: c.by, Reason: c.reason, From: "a", To: "b"}); got != c.want {

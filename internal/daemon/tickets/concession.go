@@ -41,5 +41,5 @@ func (k *Keeper) claimant(v *view) ticket.Claimant {
 func RefuseCode(service, other string, run ticket.RunID) error {
 	return refuse("run hanode site status --claimant="+run.String()+" at "+other+", and run the command that it shows on this node. "+
 		"If it shows no new code, restore the WAN link, or power off that site and use --i-have-verified-off",
-		"the code for %s is mistyped, is outdated or has been used. A code expires when this daemon restarts, because %s may have taken over in the meantime", service, other)
+		"the code for %s is mistyped, is for another node, is outdated or has been used. A code expires when this daemon restarts, because %s may have taken over in the meantime", service, other)
 }

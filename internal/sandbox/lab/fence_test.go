@@ -291,7 +291,7 @@ func TestFencingWaitsForProof(t *testing.T) {
 	p.check(!p.host(nodeA).Alive(), "b took over while a had the disk")
 	p.until("the result of the switchover", time.Minute, func() bool {
 		out, _ := p.shell(nodeB, "cat /run/switchover.out")
-		return strings.Contains(out, "a was powered off") && strings.Contains(out, "store is active on b")
+		return strings.Contains(out, "a was fenced") && strings.Contains(out, "store is active on b")
 	})
 	p.Log(p.prints(nodeB, []string{"requested a switchover", "cannot release"}, "events"))
 

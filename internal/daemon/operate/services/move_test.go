@@ -24,7 +24,7 @@ func TestSwitchoverRunsOnTheActiveNode(t *testing.T) {
 	try("only the active node judges", r, `Text=moved by b`, onB, answer, Held("db"))
 	try("forwarded only once", moveTo(Forwarded, ""), `failed~db is not active on a`, onB)
 	try("unreachable", r, `unreachable~no route`, onB, Down("b"))
-	try("powered off during the move", r, `step~b was powered off | To=a`, fenced, onB, answer,
+	try("powered off during the move", r, `step~b was fenced | To=a`, fenced, onB, answer,
 		FailWith("b switchover", api.Errorf(api.CodeUnreachable, "connection lost")),
 		After(time.Second, Moved("db", "a"), Edit(func(st *state.State) { st.MemberByName("b").Fencing.OffAt = 1 })))
 	r.SkipVerify = true
