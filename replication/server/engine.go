@@ -178,8 +178,11 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 		cfg.WriteSerials = s.writeSerials
 	}
 	cfg.Intent, cfg.Suspect, cfg.Bounded = w.intent, suspect, w.copying.fetchBounded
-	if !ready.Made { // what is noted there is of a copy that was replaced
+	if ready.Made || s.Recreated { // the stored lag belongs to other data
+		w.forgetAge()
+	} else {
 		cfg.Complete = s.keptAge()
+		w.kept.At = cfg.Complete
 	}
 	if w.stream, err = stream.New(cfg); err != nil {
 		return ready, err

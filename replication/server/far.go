@@ -146,7 +146,10 @@ const (
 
 // keepAge notes from time to time how old the copy is.
 func (w *works) keepAge(now time.Time, r *stream.Reach) {
-	if r == nil || r.At <= w.kept.At || now.Sub(w.keptAt) < completeEvery {
+	if r != nil && r.At == 0 && w.kept.At != 0 {
+		w.forgetAge()
+	}
+	if r == nil || r.At == 0 || r.At <= w.kept.At || now.Sub(w.keptAt) < completeEvery {
 		return
 	}
 	w.keptAt = now
@@ -167,6 +170,15 @@ func (w *works) keepAge(now time.Time, r *stream.Reach) {
 		return
 	}
 	w.kept = c
+}
+
+// forgetAge keeps a later run from reporting a replication lag that no longer describes the replica.
+func (w *works) forgetAge() {
+	if err := os.RemoveAll(filepath.Join(w.start.Volumes[0].Backing, completeFile)); err != nil {
+		w.h.log.Warn("cannot delete the outdated replication lag of this replica", "why", err)
+		return
+	}
+	w.kept = complete{}
 }
 
 // keptAge is up to when the copy is complete, as it was noted before this run; 0: that is not known.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -234,6 +235,10 @@ func TestACopyDoesNotFollowDataThatBeganElsewhere(t *testing.T) {
 	within(t, "both sites say why", func() bool {
 		far := paris.statusOf(a).Remotes
 		return len(far) == 2 && strings.Contains(far[0].Why, "does not originate from") && lyon.statusOf(c).Own.Why == far[0].Why
+	})
+	within(t, "the lag of the held replica is unknown, also after a restart", func() bool {
+		stored, _ := filepath.Glob(c.base + "/*/" + completeFile)
+		return lyon.statusOf(c).Own.AgeMs == -1 && len(stored) == 0
 	})
 	if _, err := os.Stat(c.base + "/mnt/precious"); err != nil || lyon.statusOf(c).Inconsistent != "" {
 		t.Errorf("the copy was changed: %v", err)

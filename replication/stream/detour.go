@@ -68,7 +68,7 @@ func (s *standbyCopy) offerLocked(h *hello, to cluster.MemberNo, toHost bool) {
 	if !toHost && s.away != nil && to != 0 && to == s.detour.via {
 		h.AsksRelay, relay, s.detour.via = true, to, 0
 	}
-	h.Detours = toHost && s.detour.count < mostDetours && (s.undoing == nil || s.undoing.relay != 0)
+	h.Detours = toHost && s.apart == "" && s.detour.count < mostDetours && (s.undoing == nil || s.undoing.relay != 0)
 	h.ExactFrom, h.UncleanAt = s.offerBoundedLocked(), s.disk.state.UncleanAt
 	s.offerUndoLocked(h, relay)
 }

@@ -103,6 +103,7 @@ func (s *standbyCopy) judgeSourceLocked(source *hello) {
 func (s *standbyCopy) holdLocked(why string) {
 	if why != "" && s.apart == "" {
 		s.cfg.Log.Warn("replication to this replica is suspended", "why", why)
+		s.reach.At = 0 // the source may have data of any age that this replica is missing
 	}
 	s.apart = why
 }

@@ -115,3 +115,18 @@ func TestATailIsNotSavedInPartWhenTheJournalHasShrunkSinceTheHello(t *testing.T)
 		t.Errorf("a partial set was made: %v, %v", a.aside, err)
 	}
 }
+
+func TestAHeldReplicaHasNoKnownLagAndAsksForNoRelay(t *testing.T) {
+	n := newGroup(t, 1).nodes[0]
+	n.s.mu.Lock()
+	defer n.s.mu.Unlock()
+	s := n.s.copy
+	s.reach.At = 5
+	for _, why := range []string{"", "it is unrelated"} {
+		var h hello
+		s.holdLocked(why)
+		if s.offerLocked(&h, Host, true); h.Detours != (why == "") || (s.reach.At != 0) != (why == "") {
+			t.Errorf("held %q: asks for a relay: %v; complete up to %v", why, h.Detours, s.reach.At)
+		}
+	}
+}
