@@ -19,7 +19,10 @@ func (v *Copy) checkFiles() error {
 	f := v.facts
 	v.mu.Unlock()
 	k := v.remember()
-	if awaited := k.Awaited(v.Spec().Volumes, f.Files, f.InSync.Has(f.Self.Member)); len(awaited) > 0 {
+	if awaited := k.Awaited(v.Spec().Volumes, f.Files, disks.MayStartHere(f.Self.Member, f.InSync, f.Away)); len(awaited) > 0 {
+		if f.InSync == 0 {
+			return noFiles(v.Service + " starts from the data on its first node, " + v.Spec().Nodes[0] + ". Join that node, or list another node first")
+		}
 		return noFiles(disks.HowToProvide(v.Service, v.Dir.Identity.Name, awaited))
 	}
 	return nil

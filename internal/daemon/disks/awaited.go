@@ -26,6 +26,12 @@ func (k *Kept) Awaited(volumes []cluster.VolumeSpec, files uint32, inSync bool) 
 	return missing(volumes)
 }
 
+// MayStartHere reports whether a service is to start from this node, or still may because no node has been chosen.
+// away says that the other site owns the service.
+func MayStartHere(self cluster.MemberNo, inSync cluster.MemberSet, away bool) bool {
+	return inSync.Has(self) || inSync == 0 && !away
+}
+
 // MissingAfterRestore warns of the volumes that this machine does not have. The spec may be nil. A service with a second site
 // should get its data from there.
 func MissingAfterRestore(s *cluster.Spec, node string) (warnings []string) {
