@@ -41,6 +41,16 @@ func (o *office) archives(host string) []api.Archive {
 	return list.Nodes
 }
 
+// awaitsArchives waits until every archive has a restore point with all that has been written.
+func (o *office) awaitsArchives() {
+	o.Helper()
+	written := time.Now()
+	o.until("all archives have caught up", siteWait, func() bool {
+		all := o.archives(nodeA)
+		return len(all) > 0 && !slices.ContainsFunc(all, func(a api.Archive) bool { return a.State != api.ArchiveRecording || !a.Latest.After(written) })
+	})
+}
+
 // recorderPID is a shell word for the process id of a machine's only recorder, which it finds through its socket.
 const recorderPID = `$(ss -xlpH | sed -n '/recorder.sock/s/.*pid=\([0-9]*\).*/\1/p')`
 

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/sandbox/lab/world"
@@ -184,7 +183,7 @@ func TestRecoveryFromS3(t *testing.T) {
 	o.awaitsScheduledBackup()
 	o.types(o.dbActive(), fillVolumes)
 	files := o.types(o.dbActive(), listVolumes)
-	time.Sleep(3 * time.Second) // a snapshot shows the last whole second that was recorded
+	o.awaitsArchives()
 	o.types(nodeA, "hanode volume backup db offsite")
 	o.cannotDestroyBackups()
 

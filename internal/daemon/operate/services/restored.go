@@ -3,6 +3,7 @@ package services
 import (
 	"cmp"
 	"context"
+	"strings"
 	"time"
 
 	"github.com/hanode/hanode/internal/daemon/commit"
@@ -10,6 +11,9 @@ import (
 
 // openWait is how long a start waits for a node to open files that have just been adopted or mounted.
 const openWait = 10 * time.Second
+
+// noticeWait is how long it waits while that node still asks for an adoption. The node looks five times a second.
+const noticeWait = 3 * time.Second
 
 // checkRestored refuses the first start after a restore while the node that the service starts from cannot open its data.
 // That start could only fail, and would leave a node without data recorded as the active one.
@@ -30,7 +34,11 @@ func (b *Handlers) checkRestored(ctx context.Context, service string) error {
 		if newest := inv.Newest(); newest != nil && newest.HasData && newest.Site == first.Site {
 			do += ". To use the replica on " + newest.Node + " instead, first run hanode force " + service + " --to " + newest.Node + " --accept-loss"
 		}
-		return nil, commit.Passing(commit.Refused("start of "+service+" refused", cmp.Or(first.Why, node+" is unreachable"), do), "the data on "+node, openWait)
+		wait := openWait
+		if strings.Contains(first.Why, "hanode volume adopt") {
+			wait = noticeWait
+		}
+		return nil, commit.Passing(commit.Refused("start of "+service+" refused", cmp.Or(first.Why, node+" is unreachable"), do), "the data on "+node, wait)
 	})
 	return err
 }
