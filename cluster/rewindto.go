@@ -23,9 +23,10 @@ const (
 type PendingRewind struct {
 	Number  uint64   `json:"number"`
 	To      Position `json:"to"`
-	Attempt Epoch    `json:"attempt,omitempty"` // the Grant that may stage the patch; 0: there has been none yet
-	Grant   Epoch    `json:"grant,omitempty"`   // the latest Grant since the request
-	NoUndo  bool     `json:"no_undo,omitempty"` // the operator has given up the present state
+	Attempt Epoch    `json:"attempt,omitempty"`  // the Grant that may stage the patch; 0: there has been none yet
+	Grant   Epoch    `json:"grant,omitempty"`    // the latest Grant since the request
+	NoUndo  bool     `json:"no_undo,omitempty"`  // the operator has given up the present state
+	InPlace bool     `json:"in_place,omitempty"` // with NoUndo: the disks have no space for a patch that contains the data
 }
 
 // MayStage reports whether the current tenure is the one attempt of the rewind (R2).

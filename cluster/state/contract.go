@@ -44,7 +44,7 @@ const maxKeys = 2
 
 // Needs is the feature level that the cluster must have for a command to be proposed: a member of an older version would halt at it.
 func (c *Command) Needs() uint64 {
-	if c.Rewind != nil && c.Rewind.Request != nil && c.Rewind.Request.NoUndo {
+	if c.Rewind != nil && c.Rewind.Request != nil && (c.Rewind.Request.NoUndo || c.Rewind.Request.InPlace) {
 		return cluster.LevelEvidence
 	}
 	if c.Rewind != nil || c.Pin != nil && c.Pin.Profile == cluster.Ultrafast {

@@ -26,7 +26,8 @@ type RewindRequest struct {
 	ToGen   cluster.Generation `pb:"6"`
 	ToSeq   uint64             `pb:"7"`
 
-	NoUndo bool `pb:"8"` // level 6
+	NoUndo  bool `pb:"8"` // level 6
+	InPlace bool `pb:"9"` // level 6
 }
 
 // To is the position of the restore point.
@@ -62,7 +63,8 @@ func (r *RewindRecord) Pending() cluster.PendingRewind {
 	if !r.Running() && !r.Failed() {
 		return cluster.PendingRewind{}
 	}
-	return cluster.PendingRewind{Number: r.Request.Number, To: r.Request.To(), Attempt: r.Attempt, Grant: r.Grant, NoUndo: r.Request.NoUndo}
+	return cluster.PendingRewind{Number: r.Request.Number, To: r.Request.To(), Attempt: r.Attempt, Grant: r.Grant,
+		NoUndo: r.Request.NoUndo, InPlace: r.Request.InPlace}
 }
 
 // Granted notes a Grant. The first one after the request is the only attempt, and ends the rewind if it went to another node (R2).
@@ -210,6 +212,9 @@ func (s *State) rewindEnded(index uint64, c *Command, v *Service) {
 		previous := "has the bookmark " + cluster.UndoBookmark(n)
 		if r.Request.NoUndo {
 			previous = "was discarded, as requested"
+			if d := s.Decision(v.LastMove); d != nil {
+				d.Lost = "all changes since " + r.Request.Point + ", as requested with --no-undo"
+			}
 		}
 		s.event(index, c, "rewound", v.Name, "warn", fmt.Sprintf("%s was rewound to %s. The previous state %s", v.Name, r.Request.Point, previous))
 	case cluster.NotRewound:

@@ -119,3 +119,14 @@ func TestTheVolumesAndTheArchiveStayDuringARewind(t *testing.T) {
 		}
 	}
 }
+
+func TestTheDecisionOfARewindWithoutUndoNamesItsLoss(t *testing.T) {
+	s, request := withVolume(t, func(*cluster.ServiceSpec) {}), rewindRequest(1, 1, 1)
+	s.FeatureLevel, request.Rewind.Request.NoUndo = cluster.LevelEvidence, true
+	must(t, s, request)
+	grantWeb(t, s, 1)
+	s.Decisions, s.Services[0].LastMove = []Decision{{ID: 1, Lost: "no acknowledged writes"}}, 1
+	if must(t, s, rewindResult(2, 2, cluster.Rewound)); !strings.Contains(s.Decisions[0].Lost, "--no-undo") {
+		t.Errorf("data lost: %s", s.Decisions[0].Lost)
+	}
+}

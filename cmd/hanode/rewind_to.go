@@ -36,7 +36,11 @@ name, or use --yes in a script. The present state gets the bookmark before-rewin
 rewind, rewind to that bookmark.
 
 If a node fails during a rewind, the service starts with either the present state or the restore
-point, never with a mixture. Interrupting this command does not cancel the rewind.`,
+point, never with a mixture. Interrupting this command does not cancel the rewind.
+
+If the disks have no space for a second copy of the changed data, --no-undo overwrites the files in
+place. If such a rewind is interrupted, the service stays down until a node whose archive has the
+restore point has finished it.`,
 		Example:           "  hanode rewind to db \"5m ago\" --plan\n  hanode rewind to db 14:30:05\n  hanode rewind to db before-rewind-1",
 		Args:              cli.Args("SERVICE", "WHEN"),
 		ValidArgsFunction: e.completeServices,
@@ -45,7 +49,7 @@ point, never with a mixture. Interrupting this command does not cancel the rewin
 	o.register(cmd, rewindTimeout)
 	o.registerBase(cmd)
 	cmd.Flags().StringVar(&o.node, "node", "", "use the archive on this node, and run the service there (default: the active node if it has the restore point)")
-	cmd.Flags().BoolVar(&o.noUndo, "no-undo", false, "discard the present state, so that the rewind works while the archive is not recording")
+	cmd.Flags().BoolVar(&o.noUndo, "no-undo", false, "discard the present state, so that the rewind works with a paused archive or a nearly full disk")
 	return cmd
 }
 

@@ -13,7 +13,7 @@ var (
 
 	RewindSpace = declare(Kind{Code: "rewind-space", Severity: Warn, Ends: WithService,
 		Text:    "the archive of {object} on {node} is running out of space: {why}",
-		Remedy:  "restore what you need now; then add disk space, raise max_size or lower keep in the rewind block",
+		Remedy:  "add disk space, or raise max_size in the rewind block if that is the limit; after an accident, restore what you need first",
 		Section: ArchiveSection,
 		Meaning: "The history is near or above its limit, or has less space than the volumes take. Restore points may soon expire early.",
 		Action:  "See [Rewind](../guides/rewind.md#disk-space).",

@@ -13,7 +13,7 @@ type RewindToRequest struct {
 	When     string `json:"when" doc:"A time, a duration followed by 'ago', a bookmark or a position. To get exactly what a plan has shown, send its 'rewind.when'."`
 	Timezone string `json:"timezone" doc:"Time zone of a time without an offset, such as 'Europe/Paris'. Defaults to the node's."`
 	Node     string `json:"node" doc:"Node whose archive is used, and on which the service then runs. Defaults to the active node if it has the restore point."`
-	NoUndo   bool   `json:"no_undo,omitempty" doc:"Discard the present state instead of bookmarking it. This works while the archive is not recording."`
+	NoUndo   bool   `json:"no_undo,omitempty" doc:"Discard the present state instead of bookmarking it. This works while the archive is not recording, and on a nearly full disk."`
 	Local    bool   `json:"local" doc:"With 'plan': consider only the archive of this node. Nodes set it when they ask each other."`
 }
 
@@ -29,6 +29,9 @@ type RewindPlan struct {
 	Number         uint64       `json:"number"`
 	Undo           string       `json:"undo"`              // the bookmark that the present state will get; empty with no_undo
 	Damaged        bool         `json:"damaged,omitempty"` // the archive has damage that is not repaired
+
+	InPlace      bool    `json:"in_place,omitempty"`       // the patch has no content, so finishing it needs an archive with the restore point
+	InPlaceBytes []int64 `json:"in_place_bytes,omitempty"` // what space_bytes is for a rewind in place
 }
 
 // Rewound is a rewind that has finished.

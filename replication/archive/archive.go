@@ -10,7 +10,9 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -19,6 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/delta"
 )
@@ -32,6 +35,8 @@ type Config struct {
 	Log     *slog.Logger
 	// RepairWait is how long a read of a damaged block waits for Repair before it fails.
 	RepairWait time.Duration
+	// Rewinding reports whether the replica has a staging directory. It has to work without the feed, as after a reboot.
+	Rewinding func() bool
 
 	// Tests set these.
 	now        func() time.Time
@@ -85,6 +90,7 @@ type state struct {
 	Running, Scrubbed     time.Duration  // running time of the recorder: in total, and at the last scrub
 	Damaged               string         // how the mirror differed from the replica
 	LostUntil             time.Duration  `json:",omitempty"` // running time at which the restore points that damage took would have expired
+	RetryUntil            time.Duration  `json:",omitempty"` // running time until which max_size is suspended after a rewind
 	Pressure              delta.Pressure `json:",omitzero"`
 	Legacy                *legacyRange   `json:",omitempty"`
 }
@@ -112,8 +118,9 @@ type Archive struct {
 	marks        map[string]uint64 // the delta file that the newest bookmark of each name needs
 	historyBytes int64
 	points       delta.Timeline
-	firstPoint   uint64 // serial number of points[0]
-	savedPoints  int    // how many of points are unchanged in meta
+	firstPoint   uint64           // serial number of points[0]
+	savedPoints  int              // how many of points are unchanged in meta
+	savedPos     cluster.Position // of the mirror
 	flushed      time.Duration
 	counted      time.Duration // uptime that st.Running includes
 	space        space
@@ -147,14 +154,33 @@ const (
 
 func marker(service string) string { return "hanode rewind archive 1\nservice " + service + "\n" }
 
+var foreignMarker = lazyregexp.New(`^hanode rewind archive (1\nservice [a-z0-9_.-]+\n$|([2-9]|\d\d+)\n)`)
+
+// hasLayout reports whether a directory has the files of an archive, and no others.
+func hasLayout(dir string) bool {
+	entries, _ := os.ReadDir(dir)
+	found := 0
+	for _, e := range entries {
+		switch name := e.Name(); {
+		case name == metaName && !e.IsDir(), (name == dataName || name == deltasName) && e.IsDir():
+			found++
+		case !slices.Contains([]string{markerName, damagedName, incomingName, "lost+found"}, name):
+			return false
+		}
+	}
+	return found == 3
+}
+
 // CheckDir reports whether a directory can hold the archive of a service: it does not exist, is empty, or holds that archive already.
 func CheckDir(dir, service string) (exists bool, err error) {
 	text, err := os.ReadFile(filepath.Join(dir, markerName))
 	switch {
 	case string(text) == marker(service):
 		return true, nil
+	case !foreignMarker.MatchString(string(text)) && hasLayout(dir): // the marker is damaged
+		return true, nil
 	case len(text) > 0:
-		return false, fmt.Errorf("%s contains an archive of another service or of a newer version (%.100q)", dir, text)
+		return false, fmt.Errorf("%s contains an archive of another service or of a newer version (%.100q); move that directory away", dir, text)
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return false, err
 	}
@@ -164,7 +190,7 @@ func CheckDir(dir, service string) (exists bool, err error) {
 	}
 	for _, e := range entries {
 		if e.Name() != "lost+found" && e.Name() != markerName {
-			return false, fmt.Errorf("%s is not empty and is not an archive (it contains %q)", dir, e.Name())
+			return false, fmt.Errorf("%s is not empty and is not an archive (it contains %q); move that directory away", dir, e.Name())
 		}
 	}
 	return false, nil
@@ -179,7 +205,7 @@ func Delete(dir, service string) error {
 	if err := errors.Join(a.remove(verifiedName), a.deleteContent(), a.remove(damagedName), a.remove(incomingName)); err != nil {
 		return err
 	}
-	if err := os.Remove(filepath.Join(dir, markerName)); err != nil {
+	if err := os.RemoveAll(filepath.Join(dir, markerName)); err != nil {
 		return err
 	}
 	os.Remove(dir) // it stays if it is a mount point, or if somebody has added files
@@ -214,9 +240,16 @@ func diskUsage(dir string) (bytes int64) {
 	return bytes
 }
 
-func claim(dir, service string) error {
-	if exists, err := CheckDir(dir, service); exists || err != nil {
-		return err
+func (a *Archive) hasMarker() bool {
+	text, _ := os.ReadFile(a.path(markerName))
+	return string(text) == marker(a.cfg.Service)
+}
+
+// claim creates the directory and its marker, or repairs them. CheckDir must have accepted the directory.
+func (a *Archive) claim() error {
+	dir, service := a.cfg.Dir, a.cfg.Service
+	if a.hasMarker() {
+		return nil
 	}
 	if err := errors.Join(os.MkdirAll(dir, 0o700), os.Chmod(dir, 0o700)); err != nil {
 		return err
@@ -249,11 +282,20 @@ func Open(cfg Config) (*Archive, error) {
 	a.board.init(cfg)
 	a.space.enough = a.counted
 	a.damage.log, a.damage.blocks = cfg.Log, map[summedBlock]bool{}
-	err := claim(cfg.Dir, cfg.Service)
+	exists, err := CheckDir(cfg.Dir, cfg.Service)
+	if exists && !a.hasMarker() {
+		a.damage.add(a.path(markerName) + " was damaged or missing, and has been rewritten")
+	}
+	if err == nil {
+		err = a.claim()
+	}
 	if err == nil {
 		if report, _ := os.ReadFile(a.path(damagedName)); len(report) > 0 {
 			a.savedReport = string(report)
-			a.damage.add(a.savedReport)
+			what, source, wasRepaired := strings.Cut(a.savedReport, ". "+repairedFrom)
+			if a.damage.add(what); wasRepaired {
+				a.damage.outcome = repairedFrom + source
+			}
 		}
 		err = a.finishSwap()
 	}
@@ -278,12 +320,6 @@ func (a *Archive) deltaPath(no uint64) string {
 func (a *Archive) createMeta() error {
 	st := state{NextFile: 1, NextContent: 1}
 	temporary := a.path(unusedMetaName)
-	_, err := os.Stat(temporary)
-	deliberate := err == nil
-	if contents, _ := os.ReadDir(a.path(dataName)); len(contents) > 0 && !deliberate {
-		a.damage.add(a.path(metaName) + " is missing, so all restore points were deleted")
-		st.LostUntil = a.cfg.Limits.Keep
-	}
 	if err := errors.Join(a.deleteContent(), os.Mkdir(a.path(dataName), 0o700), os.Mkdir(a.path(deltasName), 0o700)); err != nil {
 		return err
 	}
@@ -304,6 +340,9 @@ func (a *Archive) readMeta() error {
 	a.mirror, a.reader, a.expired, a.marks = m, openMirror{m, map[uint64]*os.File{}}, map[uint64]bool{}, map[string]uint64{}
 	a.st, a.files, a.points, a.historyBytes, a.firstPoint, a.written = state{}, nil, nil, 0, 0, false
 	err := guarded(func() (err error) {
+		if info, err := os.Stat(m.metaPath); errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 { // bbolt would initialize it
+			return fmt.Errorf("%w (it is missing or empty)", errMeta)
+		}
 		m.db, err = bolt.Open(m.metaPath, 0o600, &bolt.Options{Timeout: 5 * time.Second, FreelistType: bolt.FreelistMapType})
 		if err != nil && (isDamage(err) || !errors.As(err, new(unix.Errno)) && !errors.Is(err, berrors.ErrTimeout)) {
 			return fmt.Errorf("%w (%w)", errMeta, err)
@@ -346,10 +385,18 @@ func (a *Archive) readMeta() error {
 
 // load succeeds with a damaged meta. The archive then has no restore points, and changes no file until it is repaired or reset.
 func (a *Archive) load() error {
-	if _, err := os.Stat(a.path(metaName)); errors.Is(err, fs.ErrNotExist) {
+	missing := func(name string) bool {
+		_, err := os.Stat(a.path(name))
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	if contents, _ := os.ReadDir(a.path(dataName)); missing(metaName) && (len(contents) == 0 || !missing(unusedMetaName)) {
 		if err := a.createMeta(); err != nil {
 			return err
 		}
+	}
+	lostDeltas := missing(deltasName)
+	if err := errors.Join(os.MkdirAll(a.path(dataName), 0o700), os.MkdirAll(a.path(deltasName), 0o700)); err != nil {
+		return err
 	}
 	err := a.readMeta()
 	if err != nil {
@@ -369,12 +416,10 @@ func (a *Archive) load() error {
 	}
 	for i := len(a.files) - 1; i >= 0; i-- { // expired after the last commit
 		if _, err := os.Stat(a.deltaPath(a.files[i].No)); errors.Is(err, fs.ErrNotExist) {
-			if _, oldest := os.Stat(a.deltaPath(a.files[0].No)); oldest == nil { // files expire in order
-				err = a.loseThrough(a.files[i].No, err)
-			} else {
-				err = a.expireThrough(a.files[i].No)
-			}
-			if err != nil {
+			// Files expire in order, and a graceful stop commits their expiry.
+			if _, oldest := os.Stat(a.deltaPath(a.files[0].No)); oldest == nil || a.st.Clean || lostDeltas {
+				a.loseThrough(a.files[i].No, err)
+			} else if err := a.expireThrough(a.files[i].No); err != nil {
 				return err
 			}
 			break

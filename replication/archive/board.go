@@ -87,7 +87,7 @@ func (a *Archive) publish() {
 		s := &b.status
 		*s = Status{Phase: s.Phase, Why: s.Why, Pos: a.st.Pos, Ranges: b.ranges, Gaps: b.gaps, Bookmarks: b.bookmarks,
 			MirrorBytes: a.st.MirrorBytes, HistoryBytes: a.historyBytes, MaxBytes: a.space.maxSize, FreeBytes: a.space.free, MinFreeBytes: a.space.minFree,
-			Short: a.space.short, Tight: a.space.warning, Expiring: a.space.expiring,
+			Short: a.space.short + a.space.lost, Tight: a.space.warning, Expiring: a.space.expiring,
 			Damaged: a.st.Damaged, Suspect: a.st.Damaged != "", NeedsRepair: a.st.LostUntil > a.st.Running}
 		if a.st.Current != 0 && a.st.Started && !a.st.Comparing {
 			s.Current = time.Unix(0, a.st.Current)

@@ -200,7 +200,7 @@ func (a *Archive) copyFrom(ctx context.Context, p Peer) error {
 				return err
 			}
 			swapping = true
-			return a.finishSwap()
+			return errors.Join(a.claim(), a.finishSwap())
 		})
 		if err != nil {
 			return err
@@ -259,6 +259,9 @@ func (a *Archive) receive(fetch func(Fetch) ([]byte, error)) error {
 	}
 	for i := 0; err == nil && i < len(a.files); i++ {
 		no := a.files[i].No
+		if a.unreachable(no) { // load treats it as expired
+			continue
+		}
 		var x *index
 		if err = receiveFile(a.deltaPath(no), no, fetch); err == nil {
 			x, err = readIndex(a.deltaPath(no), no)

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -153,7 +154,12 @@ func (a *Archive) maintainDamage() {
 		a.damage.forgetIndex(no)
 	}
 	var report string
-	if a.damage.with(func() { report = a.damage.report }); report == a.savedReport {
+	a.damage.with(func() {
+		if report = a.damage.report; report != "" && strings.HasPrefix(a.damage.outcome, repairedFrom) {
+			report += ". " + a.damage.outcome
+		}
+	})
+	if report == a.savedReport || a.claim() != nil { // the whole directory may have been deleted
 		return
 	}
 	if report == "" && os.RemoveAll(a.path(damagedName)) == nil || report != "" && os.WriteFile(a.path(damagedName), []byte(report), 0o600) == nil {
@@ -174,7 +180,7 @@ func (a *Archive) hasFile(no uint64) bool {
 	return len(a.files) > 0 && no >= a.files[0].No && no < a.st.NextFile
 }
 
-// index reads the index of a delta file. No restore point can be reached past a damaged one, so those are deleted.
+// index reads the index of a delta file. No restore point can be reached past a damaged one, so those are lost.
 // An I/O error may be temporary, so it is reported and deletes nothing.
 // The error is errExpired if the file is no longer part of the archive.
 func (a *Archive) index(no uint64) (*index, error) {
@@ -202,9 +208,7 @@ func (a *Archive) index(no uint64) (*index, error) {
 	case !errors.Is(err, errDamaged) && !errors.Is(err, fs.ErrNotExist):
 		d.with(func() { d.noteLocked(err.Error()); d.index = max(d.index, no) })
 	case !a.written || no != a.st.NextFile-1:
-		if err := a.loseThrough(no, err); err != nil {
-			a.cfg.Log.Warn("cannot delete restore points", "err", err)
-		}
+		a.loseThrough(no, err)
 		a.flush() // saves the loss; otherwise the next flush does
 	}
 	return x, err
@@ -212,10 +216,19 @@ func (a *Archive) index(no uint64) (*index, error) {
 
 var errExpired = errors.New("the restore point has expired")
 
-// loseThrough deletes the restore points that need a damaged delta file. mu is held.
-func (a *Archive) loseThrough(no uint64, cause error) error {
-	a.damage.add(cause.Error() + ", so the restore points before it were deleted")
+// loseThrough gives up the restore points that need a damaged delta file. Their files stay until the repair or their
+// expiry, because another archive may need blocks from them. mu is held.
+func (a *Archive) loseThrough(no uint64, cause error) {
+	if a.unreachable(no) {
+		return
+	}
+	a.damage.add(cause.Error() + ", which made the restore points before it unreadable")
 	a.st.LostUntil = a.files[no-a.files[0].No].Ended + a.cfg.Limits.Keep
 	a.closeSnapshots(cause, func(s *Snapshot) bool { return s.Point.File <= no })
-	return a.expireThrough(no)
+	a.dropPointsThrough(no)
+}
+
+// unreachable reports whether a delta file is kept only for repairs. mu is held.
+func (a *Archive) unreachable(no uint64) bool {
+	return a.st.LostUntil != 0 && (len(a.points) == 0 || no < a.points[0].File)
 }

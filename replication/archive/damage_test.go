@@ -135,6 +135,9 @@ func TestDamageIsReportedAtTheFirstReadAndRepaired(t *testing.T) {
 		"file name":         {1, func(p *pair) { p.replaceIn(p.a.path(metaName), "file", "fild") }},
 		"restore point":     {1, func(p *pair) { p.replaceIn(p.a.path(metaName), `"Section":1`, `"Section":0`) }},
 		"truncated meta":    {1, func(p *pair) { os.Truncate(p.a.path(metaName), 9000) }},
+		"empty meta":        {1, func(p *pair) { os.Truncate(p.a.path(metaName), 0) }},
+		"oldest delta":      {1, func(p *pair) { os.Remove(p.a.deltaPath(p.a.files[0].No)) }},
+		"missing deltas":    {1, func(p *pair) { os.RemoveAll(p.a.path(deltasName)) }},
 		"missing meta":      {1, func(p *pair) { os.Remove(p.a.path(metaName)) }},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -148,9 +151,8 @@ func TestDamageIsReportedAtTheFirstReadAndRepaired(t *testing.T) {
 				t.Errorf("%d whole copies, and the source has %d snapshots open", p.copies, len(p.other.snapshots))
 			}
 			p.wantPoint(delta.At(p.overwrite(p.live, 3) + 1)).Close()
-			if p.whileClosed(func() {}); p.unreadable() > 0 || p.a.Status().Damaged == "" {
-				t.Fatal("the repair or the report did not survive a restart")
-			}
+			p.whileClosed(func() {})
+			p.wantRepaired()
 			p.must(errors.Join(p.follow(), p.scrub(), p.scrub()))
 			if st := p.a.Status(); st.Damaged != "" {
 				t.Errorf("after a clean scrub: %s", st.Damaged)
@@ -284,5 +286,55 @@ func TestAReleasedArchiveStaysReadableAndGainsChecksums(t *testing.T) {
 	w.flip(w.a.mirror.path(n.Content), 5000)
 	if _, err := read("gone"); before != "" || !errors.Is(err, errDamaged) {
 		t.Errorf("the upgrade reported %q, and a read of a damaged block %v", before, err)
+	}
+}
+
+func TestTheMarkerIsRepaired(t *testing.T) {
+	p := newPair(t)
+	for _, text := range []string{"", "hanXXXXXXXXnd archive 1\nservice db\n"} {
+		p.whileClosed(func() { p.must(os.WriteFile(p.a.path(markerName), []byte(text), 0o600)) })
+		if !p.a.hasMarker() || p.unreadable() > 0 || p.a.Status().Damaged == "" {
+			t.Errorf("%q: %+v", text, p.a.Status())
+		}
+	}
+	p.must(os.RemoveAll(p.cfg.Dir))
+	p.unreadable()
+	p.must(p.repair())
+	p.whileClosed(func() {})
+	p.wantRepaired()
+	for _, text := range []string{marker("web"), "hanode rewind archive 2\n"} {
+		p.must(os.WriteFile(p.a.path(markerName), []byte(text), 0o600))
+		if _, err := CheckDir(p.cfg.Dir, "db"); err == nil {
+			t.Errorf("%q was accepted", text)
+		}
+	}
+}
+
+func TestUnreachableHistoryStillRepairsAnotherArchive(t *testing.T) {
+	p := newPair(t)
+	p.must(os.Truncate(p.a.deltaPath(p.a.files[len(p.a.files)-1].No), 5000))
+	p.flip(p.other.mirror.path(deletedContent), 100)
+	p.unreadable()
+	if p.whileClosed(func() {}); p.repair() == nil {
+		t.Fatal("a damaged archive was copied")
+	}
+	for range 2 {
+		p.swap()
+		p.must(p.repair())
+		p.wantRepaired()
+	}
+}
+
+func TestAMissingMetaDeletesNothingBeforeTheRepair(t *testing.T) {
+	p := pairThatNeedsACopy(t)
+	lost := p.unreadable()
+	p.swap()
+	p.cfg.Dir = p.a.cfg.Dir
+	p.whileClosed(func() { p.must(os.Remove(p.a.path(metaName))) })
+	if p.a.maintain(); p.filesIn(dataName) == 0 || p.filesIn(deltasName) == 0 {
+		t.Error("the files were deleted")
+	}
+	if p.must(p.repair()); p.unreadable() != lost { // the source has lost its oldest points
+		t.Errorf("%d restore points are unreadable, want %d", p.unreadable(), lost)
 	}
 }

@@ -64,6 +64,7 @@ type feedRequest struct {
 
 type feedResponse struct {
 	Replica Replica // after the read; Volumes and History only for feedHello
+	Writes  uint64  // changes with every record, except the one with which a failover begins a turn
 	Err     string
 	Gone    bool // the record or the inode no longer exists
 
@@ -94,8 +95,8 @@ func (s *Source) Serve(c net.Conn) {
 }
 
 func (s *Source) answer(q feedRequest, buf []byte) *feedResponse {
-	a := &feedResponse{}
 	before := s.Replica()
+	a := &feedResponse{Writes: before.Last - uint64(len(before.History))}
 	if before.Unusable == "" && len(s.Trees) > 0 && q.Kind <= feedRecords {
 		_, st, err := s.Trees[0].Lookup(replication.RootID, replication.RewindDir)
 		defer func() { a.Replica.Rewinding = err == nil && replication.IsStaging(st.Mode, st.UID) }()

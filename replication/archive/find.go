@@ -119,7 +119,7 @@ func changeOf(older, newer delta.State, between []section, volume uint8, path []
 			return c, err
 		}
 		for _, name := range names {
-			dir, ok := pathOf(newer, name.Dir)
+			dir, ok := delta.PathOf(newer, name.Dir)
 			to := append(dir, name.Name)
 			if before, _, _ := delta.Lookup(older, volume, to); ok && before != wasRef { // otherwise it is another hard link
 				c.Kind, c.MovedTo = "moved", joinPath(to)
@@ -141,22 +141,6 @@ func overwrites(sections []section, content uint64) bool {
 	return slices.ContainsFunc(sections, func(s section) bool {
 		return slices.ContainsFunc(s.blocks, func(b oldBlock) bool { return b.Content == content })
 	})
-}
-
-// maxDepth limits a path, in case a state is not a tree.
-const maxDepth = 4096
-
-// pathOf returns one path of an inode.
-func pathOf(s delta.State, r delta.Ref) (path []string, ok bool) {
-	for r.ID != delta.Root(r.Volume).ID {
-		names, _ := s.Names(r)
-		if len(names) == 0 || len(path) == maxDepth {
-			return nil, false
-		}
-		path, r = append(path, names[0].Name), names[0].Dir
-	}
-	slices.Reverse(path)
-	return path, true
 }
 
 func joinPath(path []string) string { return strings.Join(path, "/") }

@@ -132,7 +132,7 @@ func (a *Archive) commit() error {
 			storeFrom(bucketFiles, files, firstFile), storeFrom(bucketRepairs, batch{}, firstFile), storeFrom(bucketPoints, points, a.firstPoint))
 	})
 	if err == nil {
-		a.savedPoints, a.expired = len(a.points), map[uint64]bool{}
+		a.savedPoints, a.savedPos, a.expired = len(a.points), a.st.Pos, map[uint64]bool{}
 	}
 	return err
 }

@@ -59,7 +59,7 @@ func TestAnArchiveTakesItsDirectoryFromAUser(t *testing.T) {
 		t.Skip(err)
 	}
 	var st unix.Stat_t
-	if err := claim(dir, "db"); err != nil || unix.Stat(dir, &st) != nil || int(st.Uid) != os.Geteuid() {
+	if err := (&Archive{cfg: Config{Dir: dir, Service: "db"}}).claim(); err != nil || unix.Stat(dir, &st) != nil || int(st.Uid) != os.Geteuid() {
 		t.Errorf("the owner is %d: %v", st.Uid, err)
 	}
 }

@@ -85,11 +85,26 @@ func TestARepairKeepsABookmarkThatWasSetDuringTheCopy(t *testing.T) {
 		}}})
 		if name == "good" {
 			err = p.repair()
-			p.wantPoint(delta.When{Bookmark: name})
 		}
 		p.must(err) // writes and backups do not prevent a repair
 		p.wantRepaired()
+		p.must(p.follow()) // records the bookmark of the backup again
+		p.wantPoint(delta.When{Bookmark: name})
 	}
+}
+
+func TestARepairKeepsTheOnlyCopyOfABackupsBookmark(t *testing.T) {
+	p := pairThatNeedsACopy(t)
+	p.a.cfg.Limits.Routine = []string{"backup-tape"}
+	p.other.setPhase(Waiting, "")
+	p.a.Repair(p.Context(), []Peer{{"b", func(q Fetch) (Fetched, error) {
+		if q.Begin {
+			p.do(*replication.BookmarkOf("backup-tape", p.now.UnixNano()))
+			p.must(p.follow())
+		}
+		return p.other.Serve(p.Context(), q)
+	}}})
+	p.wantPoint(delta.When{Bookmark: "backup-tape"})
 }
 
 func TestAnUnreadableArchiveGivesItsSpaceToTheService(t *testing.T) {

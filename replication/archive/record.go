@@ -123,7 +123,7 @@ func (s *session) position() uint64 {
 func (s *session) call(q feedRequest) (*feedResponse, error) {
 	r, err := s.feed(q)
 	if err == nil && r.Replica.Unusable == "" {
-		s.a.space.watchReplica(s.a.cfg.uptime(), r.Replica.Last)
+		s.a.space.watchReplica(s.a.cfg.uptime(), r.Writes)
 	}
 	switch {
 	case err != nil:
@@ -186,6 +186,10 @@ func (a *Archive) ready() error {
 		return err
 	}
 	if a.written || a.pending.bytes >= a.cfg.flushBytes {
+		return a.flush()
+	}
+	// Restore points in memory cannot be opened during a pause, and a restart loses them. Save them while they fit.
+	if spare := a.space.free - a.space.minFree; a.savedPoints < len(a.points) && a.pending.bytes > spare/2 && a.pending.bytes < spare {
 		return a.flush()
 	}
 	if sp := &a.space; sp.needs > 0 || sp.free-a.pending.bytes <= sp.minFree {
@@ -435,6 +439,7 @@ func (s *session) apply(op *replication.Op) (err error) {
 		a.editLast().Until = st.Clock.Second
 	}
 	if staging || st.Rewinding {
+		st.RetryUntil = st.Running + delta.Recent
 		st.Rewinding, err = a.rewinding()
 		st.Held = st.Held && st.Rewinding
 	}

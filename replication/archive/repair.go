@@ -84,11 +84,13 @@ func (a *Archive) Repair(ctx context.Context, peers []Peer) error {
 	return errors.New("cannot repair the archive " + why)
 }
 
+const repairedFrom = "It was repaired from "
+
 func (a *Archive) repaired(source string) {
 	a.cfg.Log.Info("the archive was repaired", "from", source)
 	a.damage.with(func() {
 		if len(a.damage.blocks) == 0 {
-			a.damage.outcome = "It was repaired from " + source
+			a.damage.outcome = repairedFrom + source
 		}
 	})
 }
@@ -215,7 +217,7 @@ func (a *Archive) findBlocks(ctx context.Context, sums []uint64) (data []byte, e
 	for i := len(files) - 1; i >= 0 && len(wanted) > 0 && ctx.Err() == nil; i-- {
 		x, err := a.index(files[i].No)
 		if err != nil {
-			break
+			continue
 		}
 		for _, f := range x.frames {
 			if slices.ContainsFunc(f.sums, func(sum uint64) bool { return wanted[sum] }) {

@@ -212,7 +212,7 @@ func (c *scrub) verify(equal func(*delta.Inode) (bool, error)) error {
 			ok, err = equal(n)
 		}
 		if err == nil && !ok {
-			path, _ := pathOf(c.a.pending, c.watched)
+			path, _ := delta.PathOf(c.a.pending, c.watched)
 			err = fmt.Errorf("%w at %q in volume %s", errDiffers, "/"+joinPath(path), c.a.st.Volumes[c.watched.Volume-1])
 		}
 		return err

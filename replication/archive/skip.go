@@ -3,6 +3,7 @@ package archive
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/hanode/hanode/replication/delta"
 )
@@ -69,13 +70,20 @@ func (a *Archive) canDiscard() bool {
 func (a *Archive) discard(why string) error {
 	a.cfg.Log.Warn("skipping writes", "why", why)
 	was := a.st
+	var current int64 // until when the mirror was the latest state
+	for _, p := range a.points[a.savedPoints:] {
+		if p.Pos == a.savedPos {
+			current = max(current, p.Until*int64(time.Second))
+		}
+	}
 	a.mirror.close()
 	if err := a.load(); err != nil {
 		a.broken = fmt.Errorf("cannot reopen the archive in %s: %w", a.cfg.Dir, err)
 		return a.broken
 	}
 	a.st.Full, a.st.Damaged, a.st.Running, a.board.stale = a.st.Full || was.Full, was.Damaged, was.Running, true
-	a.st.LostUntil, a.st.Pressure = was.LostUntil, was.Pressure
+	a.st.LostUntil, a.st.Pressure, a.st.RetryUntil = was.LostUntil, was.Pressure, was.RetryUntil
+	a.st.Current = max(a.st.Current, current)
 	a.interrupt(why)
 	a.publish()
 	return errRestart

@@ -71,19 +71,24 @@ func (a *Archive) resolve(w delta.When) (delta.Found, error) {
 	return f, nil
 }
 
-// WaitFor waits until the bookmark at a position is a restore point on disk.
+// WaitFor waits until the restore point at a position is on disk.
 func (a *Archive) WaitFor(ctx context.Context, pos cluster.Position) error {
 	if err := a.await(ctx, func() bool { return a.board.status.Pos.Compare(pos) >= 0 }); err != nil {
 		return fmt.Errorf("the recorder has not reached position %s: %w", delta.FormatPosition(pos), err)
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if !slices.ContainsFunc(a.points, func(p delta.Point) bool { return p.Pos == pos }) {
+	i := slices.IndexFunc(a.points, func(p delta.Point) bool { return p.Pos == pos })
+	if i < 0 {
 		return fmt.Errorf("the recorder was not recording at position %s", delta.FormatPosition(pos))
 	}
 	a.board.summarized = -pollIdle
 	defer a.publish()
-	return a.flush()
+	saved := i < a.savedPoints || pos == a.savedPos
+	if err := a.flush(); !saved || !errors.As(err, new(pause)) {
+		return err
+	}
+	return nil // only later writes did not fit
 }
 
 func (a *Archive) newSnapshot(f delta.Found) *Snapshot {

@@ -22,6 +22,7 @@ type space struct {
 	free, minFree, maxSize int64
 
 	short      string // why restore points expire early
+	lost       string // continues short, if a bookmark was among them
 	shortUntil time.Duration
 	// After the mirror was deleted, recording resumes when this much is free above minFree, or at the latest at retry.
 	needs int64
@@ -30,10 +31,11 @@ type space struct {
 	enough   time.Duration // uptime at which minFree was last free
 	warning  string        // see Status.Tight
 	expiring uint64
+	settled  time.Duration // uptime by which the file system reports the space of the last patch as free
 
 	// These are used without the archive's mu.
 	tight               atomic.Bool   // a rewind may need all free space
-	last                atomic.Uint64 // the replica's last record
+	last                atomic.Uint64 // counts the service's writes
 	idleFrom, idleUntil atomic.Int64  // uptimes between which the feed has shown no new record
 }
 
@@ -53,6 +55,7 @@ const (
 	spaceEvery  = 100 * time.Millisecond
 	shortLasts  = time.Hour
 	mirrorRetry = time.Hour
+	settleTime  = 10 * time.Second
 )
 
 // Space returns the available and the total bytes of the file system that holds dir, or that would hold it.
@@ -150,10 +153,17 @@ func (a *Archive) retention(need int64) delta.Retention {
 	r := delta.Retention{Files: a.files, History: a.historyBytes, Mirror: a.st.MirrorBytes, Now: a.st.Running, Keep: limits.Keep,
 		Point: delta.NoFile, Open: delta.NoFile, MaxSize: sp.maxSize, DefaultSize: limits.MaxSize == 0, Pressure: a.st.Pressure,
 		Free: sp.free, MinFree: sp.minFree, Need: need, LowFor: a.counted - sp.enough, Shared: limits.Shared, Writing: sp.writing(a.counted)}
+	if r.Rewinding = a.cfg.Rewinding != nil && a.cfg.Rewinding(); r.Rewinding {
+		sp.settled, a.st.RetryUntil = a.counted+settleTime, r.Now+delta.Recent
+	}
+	r.Rewound = r.Now < a.st.RetryUntil
+	r.Rewinding = r.Rewinding || a.counted < sp.settled && sp.free < sp.minFree/2
 	if a.written { // an incomplete flush needs its file
 		r.Files = r.Files[:len(r.Files)-1]
 	}
-	if len(a.points) > 0 {
+	if a.st.LostUntil > r.Now { // the files before a damaged one can still repair another archive
+		r.Point = 0
+	} else if len(a.points) > 0 {
 		r.Point = a.points[0].File
 	}
 	_, r.Bookmark = a.oldestBookmark()
@@ -164,15 +174,24 @@ func (a *Archive) retention(need int64) delta.Retention {
 }
 
 // keptFor says what keeps the oldest restore point. mu is held.
-func (a *Archive) keptFor(cause delta.Cause) string {
-	switch cause {
+func (a *Archive) keptFor(r *delta.Retention, v delta.Verdict) string {
+	switch v.Kept {
 	case delta.ForSnapshot:
 		return "; the oldest restore point is kept for an open snapshot"
 	case delta.ForBookmark:
 		name, _ := a.oldestBookmark()
-		return "; the bookmark " + name + " is kept until it is older than keep"
+		return "; the bookmark " + name + " is kept until it is older than keep, or less than half of min_free is free. " +
+			"To give it up sooner, lower keep temporarily"
 	case delta.ForMassChange:
-		return "; the state before a large deletion or rewrite is kept for now, and hanode rewind open keeps it longer"
+		until := "later writes need its space"
+		if v.Missing > 0 {
+			until = delta.FormatTime(a.cfg.now().Add(max(r.PauseEnds(v)-r.Now, 0)).Truncate(time.Minute))
+		}
+		return "; the state before a large deletion or rewrite is kept until " + until + ", and hanode rewind open keeps it longer"
+	case delta.ForRetry:
+		return "; that limit applies again an hour after the last rewind"
+	case delta.ForRewind:
+		return "; all restore points are kept until the rewind has finished"
 	case delta.ForGrace:
 		return "; the oldest restore points are deleted if this lasts for a minute"
 	}
@@ -201,8 +220,11 @@ func (a *Archive) forecast() {
 	limit, kept := min(r.MaxSize, available), r.Decide()
 	switch sp.warning = a.cfg.Limits.Outgrown(r.Mirror, available); {
 	case len(r.Files) == 0 || r.Keep == 0:
+	case r.Free < r.MinFree && kept.Missing > 0 && !r.Rewinding:
+		sp.warning = fmt.Sprintf("less than min_free (%s) is free. Below %s, bookmarks and all other protected restore points are deleted, "+
+			"so restore what you need now", human.Bytes(r.MinFree), human.Bytes(r.MinFree/2))
 	case r.History > r.MaxSize:
-		sp.warning = fmt.Sprintf("the history (%s) exceeds max_size (%s)%s", human.Bytes(r.History), human.Bytes(r.MaxSize), a.keptFor(kept.Kept))
+		sp.warning = fmt.Sprintf("the history (%s) exceeds max_size (%s)%s", human.Bytes(r.History), human.Bytes(r.MaxSize), a.keptFor(&r, kept))
 	case sp.short == "" && limit > 0 && r.History > limit/5*4 && r.Now-r.Files[0].Ended < r.Keep/5*4:
 		sp.warning = fmt.Sprintf("the history has used more than 80%% of its %s before keep has passed", human.Bytes(limit))
 	}
@@ -242,6 +264,7 @@ func (a *Archive) makeSpace(need int64) error {
 	r := a.retention(need)
 	v := r.Decide()
 	a.st.Pressure = r.PressureAfter(v)
+	bookmark, marked := a.oldestBookmark()
 	if v.Delete > 0 {
 		last, before := a.files[v.Delete-1].No, a.historyBytes
 		a.closeSnapshots(lowError(), func(s *Snapshot) bool { return s.Point.File <= last })
@@ -261,21 +284,24 @@ func (a *Archive) makeSpace(need int64) error {
 	case delta.ForRecording:
 		sp.short = fmt.Sprintf("recording %s would have taken the free space in %s below min_free (%s)", human.Bytes(need), a.cfg.Dir, human.Bytes(sp.minFree))
 	}
+	if v.Early != 0 && v.Delete > 0 && marked <= r.Files[v.Delete-1].No {
+		sp.lost = ", and the bookmark " + bookmark + " was deleted"
+	}
 	if v.Delete > 0 && free-need < sp.minFree {
 		syncDir(a.path(deltasName)) // ext4 reports freed space only after a commit of its journal
 	}
 	if a.counted >= sp.shortUntil {
-		sp.short = ""
+		sp.short, sp.lost = "", ""
 	}
 	if a.counted >= sp.retry {
 		sp.needs = 0
 	}
 	if v.Missing > 0 && need > sp.needs {
-		return pause{fmt.Errorf("%s needs %s more free space to stay above min_free (%s) after recording the next %s%s",
-			a.cfg.Dir, human.Bytes(human.RoundUp(v.Missing)), human.Bytes(sp.minFree), human.Bytes(need), a.keptFor(v.Kept))}
+		return pause{fmt.Errorf("%s needs at least %s more free space to stay above min_free (%s) after recording the next %s%s",
+			a.cfg.Dir, human.Bytes(human.RoundUp(v.Missing)), human.Bytes(sp.minFree), human.Bytes(need), a.keptFor(&r, v))}
 	}
 	if missing := sp.minFree + max(need, sp.needs) - sp.free; missing > 0 {
-		return pause{fmt.Errorf("%s needs %s more free space to stay above min_free (%s)%s", a.cfg.Dir, human.Bytes(human.RoundUp(missing)), human.Bytes(sp.minFree), a.keptFor(v.Kept))}
+		return pause{fmt.Errorf("%s needs at least %s more free space to stay above min_free (%s)%s", a.cfg.Dir, human.Bytes(human.RoundUp(missing)), human.Bytes(sp.minFree), a.keptFor(&r, v))}
 	}
 	sp.needs, sp.retry = 0, 0
 	return nil
@@ -284,14 +310,18 @@ func (a *Archive) makeSpace(need int64) error {
 // shortfall returns how much space is missing to write need bytes, even if all delta files that may make way are deleted. mu is held.
 func (a *Archive) shortfall(need int64) int64 { return a.retention(need).Decide().Missing }
 
-// expireThrough deletes the delta files up to a number, and the restore points that need them. meta follows with the next commit.
-func (a *Archive) expireThrough(no uint64) error {
+func (a *Archive) dropPointsThrough(no uint64) {
 	n := 0
 	for n < len(a.points) && a.points[n].File <= no {
 		n++
 	}
 	a.points, a.firstPoint, a.savedPoints = a.points[n:], a.firstPoint+uint64(n), max(a.savedPoints-n, 0)
 	a.board.stale = true
+}
+
+// expireThrough deletes the delta files up to a number, and the restore points that need them. meta follows with the next commit.
+func (a *Archive) expireThrough(no uint64) error {
+	a.dropPointsThrough(no)
 	for len(a.files) > 0 && a.files[0].No <= no {
 		f := a.files[0]
 		if err := os.Remove(a.deltaPath(f.No)); err != nil && !errors.Is(err, fs.ErrNotExist) {

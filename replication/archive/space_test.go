@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/delta"
 )
@@ -18,7 +19,8 @@ func TestATemporaryFileThatCannotFitLeavesAGapAndKeepsTheHistory(t *testing.T) {
 		first := w.overwrite(id, 3)
 		w.free = w.cfg.Limits.MinFree + 200_000
 		w.a.maintain()
-		w.tick(time.Second)
+		w.tick(5 * time.Second)
+		idle := w.now.Unix()
 		huge := w.create(root, "huge", unix.S_IFREG|0o644)
 		for i := range int64(30) {
 			w.write(huge, i*50_000, 50_000)
@@ -44,6 +46,7 @@ func TestATemporaryFileThatCannotFitLeavesAGapAndKeepsTheHistory(t *testing.T) {
 		w.free = 1 << 40
 		w.wantPoint(delta.At(w.overwrite(id, 3) + 1))
 		w.wantPoint(delta.At(first))
+		w.wantPoint(delta.At(idle))
 		if st := w.a.Status(); len(st.Gaps) != 1 || !strings.Contains(st.Gaps[0].Why, "no space") || st.Short != "" {
 			t.Errorf("%+v", st)
 		}
@@ -122,6 +125,7 @@ func TestADiskThatIsFullForSecondsCostsHistoryOnlyIfTheServiceNeedsTheSpace(t *t
 	}
 	look()
 	w.free = 0
+	w.turn() // the full disk causes a failover
 	for range 20 {
 		look()
 	}
@@ -142,4 +146,59 @@ func TestTheRecorderLeavesScarceSpaceToARewind(t *testing.T) {
 	}
 	w.do(replication.Op{Kind: replication.Rmdir, ID: dir, Parent: root, Name: replication.RewindDir})
 	w.must(w.follow())
+}
+
+func TestTheLastPointBeforeAPauseIsOnDisk(t *testing.T) {
+	w, id := withFile(t)
+	w.a.cfg.space = func() (int64, int64, error) { return w.cfg.Limits.MinFree + 150_000 - w.a.historyBytes, 1 << 41, nil }
+	w.a.maintain()
+	w.write(id, 0, 10)
+	w.do(*replication.BookmarkOf("good", w.now.UnixNano()))
+	good := w.pos()
+	w.between = func() {
+		if w.a.Status().Phase == Paused {
+			w.cancel()
+		}
+	}
+	for i := int64(0); w.follow() == nil && i < 100; i++ {
+		w.write(id, i*8192, 8192)
+	}
+	if w.flush() == nil {
+		t.Fatal("the archive has not paused")
+	}
+	w.must(w.a.WaitFor(w.Context(), good))
+	w.whileClosed(func() {})
+	w.wantPoint(delta.AtPosition(good))
+}
+
+func TestARewindKeepsItsUndoAndEarlierPoints(t *testing.T) {
+	w, id := withFile(t)
+	earlier, undo := delta.At(w.overwrite(id, 2)), delta.When{Bookmark: cluster.UndoBookmark(1)}
+	w.do(*replication.BookmarkOf(undo.Bookmark, w.now.UnixNano()))
+	w.overwrite(id, 1)
+	staged := true
+	w.cfg.Rewinding, w.cfg.Limits = func() bool { return staged }, Limits{Keep: 24 * time.Hour, MaxSize: 50_000, MinFree: 600_000, Shared: true}
+	w.whileClosed(func() {})
+	after := func(d time.Duration, free int64, kept ...delta.When) {
+		t.Helper()
+		w.tick(d)
+		w.free = free
+		w.a.maintain()
+		for _, when := range kept {
+			w.wantPoint(when).Close()
+		}
+	}
+	after(delta.Grace, 0, earlier, undo) // the patch has filled the disk
+	staged = false
+	after(time.Second, 0, earlier, undo) // the file system has not reported its space yet
+	after(time.Minute, 1<<30, earlier, undo)
+	w.overwrite(id, 4)
+	after(delta.Recent, 1<<30, undo)
+	w.wantMiss(earlier, delta.TooEarly)
+	if after(delta.Grace, 300_000, undo); !strings.Contains(w.a.Status().Tight, "bookmarks and all other") {
+		t.Errorf("no warning: %+v", w.a.Status())
+	}
+	if after(delta.Grace, 200_000); !strings.Contains(w.a.Status().Short, undo.Bookmark+" was deleted") {
+		t.Errorf("the loss is not reported: %+v", w.a.Status())
+	}
 }

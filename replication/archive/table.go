@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"runtime"
 	"runtime/debug"
 	"slices"
 
@@ -180,6 +181,9 @@ func guarded(use func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if cause := recover(); cause != nil {
+			if _, crashed := cause.(runtime.Error); crashed {
+				cause = "its structure is invalid"
+			}
 			err = fmt.Errorf("%w (%.200v)", errMeta, cause)
 		}
 	}()

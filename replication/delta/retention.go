@@ -44,7 +44,9 @@ type Retention struct {
 	Shared        bool          // a volume is on the same file system
 	Writing       bool          // the service has written during that time
 
-	Pressure Pressure
+	Pressure  Pressure
+	Rewinding bool // the replica has a staging directory
+	Rewound   bool // it had one within Recent, so the operator may yet choose an earlier point
 }
 
 // Pressure is a period of running time that began with a pause for a mass change, and in which the disk has held little more
@@ -76,6 +78,8 @@ const (
 	ForBookmark
 	ForMassChange
 	ForGrace
+	ForRewind
+	ForRetry
 )
 
 // Verdict is what an archive does about its disk space.
@@ -88,6 +92,9 @@ type Verdict struct {
 
 // Decide applies keep, max_size and min_free. It deletes nothing for min_free unless that frees enough.
 func (r Retention) Decide() (v Verdict) {
+	if r.Rewinding { // it needs its restore point and its undo, even if its own patch fills the disk (R10)
+		return Verdict{Kept: ForRewind, Missing: max(r.MinFree+r.Need-r.Free, 0)}
+	}
 	for len(r.Files) > 0 {
 		f := &r.Files[0]
 		due := f.No < r.Point || r.Now-f.Ended >= r.Keep
@@ -96,6 +103,8 @@ func (r Retention) Decide() (v Verdict) {
 		}
 		if v.Kept = r.pinned(due); v.Kept == 0 && !due && r.mayExceed() {
 			v.Kept = ForMassChange
+		} else if v.Kept == 0 && !due && r.Rewound {
+			v.Kept = ForRetry
 		}
 		if v.Kept != 0 {
 			break
@@ -190,6 +199,11 @@ func (r *Retention) beforeMassChange() bool {
 	size := r.volumes()
 	steady := r.Now < r.Pressure.Until && r.Now-r.Pressure.Since >= Recent
 	return !steady && r.Now-r.Files[0].Ended < Recent && r.History >= size/10 && r.History <= size+size/4
+}
+
+// PauseEnds returns the running time at which a pause for a mass change may end.
+func (r Retention) PauseEnds(v Verdict) time.Duration {
+	return min(r.Files[v.Delete].Ended, r.PressureAfter(v).Since) + Recent
 }
 
 // FirstMissing returns a restore point that another archive of the same history does not have, or nil.

@@ -229,3 +229,19 @@ type EntryChange struct {
 	Name
 	Then, Now replication.FileID
 }
+
+// maxDepth limits a path, in case a state is not a tree.
+const maxDepth = 4096
+
+// PathOf returns one path of an inode.
+func PathOf(s State, r Ref) (path []string, ok bool) {
+	for r.ID != Root(r.Volume).ID {
+		names, _ := s.Names(r)
+		if len(names) == 0 || len(path) == maxDepth {
+			return nil, false
+		}
+		path, r = append(path, names[0].Name), names[0].Dir
+	}
+	slices.Reverse(path)
+	return path, true
+}

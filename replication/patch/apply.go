@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/hanode/hanode/replication"
+	"github.com/hanode/hanode/replication/delta"
 	"github.com/hanode/hanode/replication/tree"
 )
 
@@ -25,6 +26,14 @@ func (w *writer) apply() error {
 		return fmt.Errorf("%w: the staging directory has two of them", ErrDamaged)
 	}
 	a := applier{writer: w, staging: h.staging, parked: map[parkedKey]bool{}}
+	if h.inPlace {
+		var done func()
+		if a.source, done, err = w.Source(w.ctx, h.source); err != nil {
+			return fmt.Errorf("this rewind is in place, so only a node whose archive has the restore point %s can finish it: %w",
+				delta.FormatPosition(h.source), err)
+		}
+		defer done()
+	}
 	if err := w.finish(a.freeReserves()); err != nil {
 		return err
 	}
@@ -66,6 +75,9 @@ type applier struct {
 	*writer
 	staging []ID
 	parked  map[parkedKey]bool // moved to the staging directory in this run; the tree may not show it yet
+
+	source delta.State // of an in-place patch
+	buf    []byte
 }
 
 type parkedKey struct {
@@ -111,6 +123,9 @@ func (a *applier) evict(want *replication.Op) error {
 
 // restore gives a name its inode, or repeats an operation on contents or attributes.
 func (a *applier) restore(want *replication.Op) error {
+	if want.Kind == replication.Write && a.source != nil {
+		return a.writeReferenced(want)
+	}
 	if want.Kind != replication.Link {
 		return a.do(want.Volume, *want)
 	}

@@ -18,7 +18,12 @@ import (
 //   - A Mark whose data is the header, as little-endian 64-bit numbers.
 //   - A Link for each directory entry that differs. Its ID is the inode that the entry must have, or 0 for none.
 //   - The operations that restore contents and attributes. They set absolute values, so they can be repeated.
-const formatVersion = 1
+//
+// The header of an in-place patch ends with the position of the restore point.
+const (
+	formatComplete = 1
+	formatInPlace  = 2
+)
 
 // header describes a patch.
 type header struct {
@@ -28,15 +33,23 @@ type header struct {
 	files   int64
 	bytes   int64
 	staging []ID // of each volume; a patch that was copied into other volumes does not match them
+
+	inPlace bool
+	source  cluster.Position // the restore point of an in-place patch
 }
 
 func (h *header) record() []byte {
-	var data []byte
-	for _, n := range []uint64{formatVersion, h.number, uint64(h.attempt), h.records, uint64(h.files), uint64(h.bytes)} {
-		data = binary.LittleEndian.AppendUint64(data, n)
-	}
+	fields := []uint64{formatComplete, h.number, uint64(h.attempt), h.records, uint64(h.files), uint64(h.bytes)}
 	for _, id := range h.staging {
-		data = binary.LittleEndian.AppendUint64(data, uint64(id))
+		fields = append(fields, uint64(id))
+	}
+	if h.inPlace {
+		fields[0] = formatInPlace
+		fields = append(fields, uint64(h.source.Epoch), uint64(h.source.Gen), h.source.Seq)
+	}
+	var data []byte
+	for _, n := range fields {
+		data = binary.LittleEndian.AppendUint64(data, n)
 	}
 	b, _ := replication.AppendRecord(nil, cluster.Position{}, &replication.Op{Kind: replication.Mark, Volume: 1, Data: data}) // 255 volumes fit
 	return b
@@ -51,11 +64,18 @@ func parseHeader(data []byte) (h header, err error) {
 		return h, fmt.Errorf("%w: its header is too short", ErrDamaged)
 	}
 	field := func(i int) uint64 { return binary.LittleEndian.Uint64(data[8*i:]) }
-	if field(0) != formatVersion {
+	if field(0) != formatComplete && field(0) != formatInPlace {
 		return h, fmt.Errorf("the patch file has format %d, which this version does not support; upgrade hanode on this node", field(0))
 	}
 	h = header{number: field(1), attempt: cluster.Epoch(field(2)), records: field(3), files: int64(field(4)), bytes: int64(field(5))}
-	for i := fixed; i < len(data)/8; i++ {
+	end := len(data) / 8
+	if h.inPlace = field(0) == formatInPlace; h.inPlace {
+		if end -= 3; end <= fixed {
+			return h, fmt.Errorf("%w: its header is too short", ErrDamaged)
+		}
+		h.source = cluster.Position{Epoch: cluster.Epoch(field(end)), Gen: cluster.Generation(field(end + 1)), Seq: field(end + 2)}
+	}
+	for i := fixed; i < end; i++ {
 		h.staging = append(h.staging, ID(field(i)))
 	}
 	return h, nil

@@ -81,6 +81,7 @@ type Estimate struct {
 	Removed   int64   `json:"removed"`   // files that were created since then
 	Bytes     int64   `json:"bytes"`     // of content to write
 	Space     []int64 `json:"space"`     // bytes that each volume needs until the rewind has finished
+	InPlace   []int64 `json:"in_place"`  // the same for a rewind in place
 }
 
 // inodeSpace is what an inode is counted for, in the patch and in a directory.
@@ -88,7 +89,7 @@ const inodeSpace = 4096
 
 // Plan estimates a rewind, and reads all that it needs from the archive. Damage therefore shows while the service still runs.
 func Plan(ctx context.Context, trees []*tree.Tree, past []Past) (Estimate, error) {
-	e := Estimate{Space: make([]int64, len(trees))}
+	e := Estimate{Space: make([]int64, len(trees)), InPlace: make([]int64, len(trees))}
 	buf := make([]byte, writeSize)
 	for i, t := range trees {
 		if err := checkNameFree(t); err != nil {
@@ -98,6 +99,7 @@ func Plan(ctx context.Context, trees []*tree.Tree, past []Past) (Estimate, error
 		if err != nil {
 			return e, err
 		}
+		var growth int64
 		for _, c := range changes {
 			p, err := pairOf(past[i], t, c)
 			if err := errors.Join(err, ctx.Err()); err != nil {
@@ -111,7 +113,9 @@ func Plan(ctx context.Context, trees []*tree.Tree, past []Past) (Estimate, error
 				return e, err
 			}
 			e.add(i, &p, ranges)
+			growth += e.addInPlace(i, &p, ranges)
 		}
+		e.InPlace[i] += max(growth, 0)
 	}
 	return e, nil
 }
@@ -142,7 +146,11 @@ func (e *Estimate) add(volume int, p *pair, ranges []Range) {
 
 // growth bounds by how much a file's disk usage grows if so many bytes are written to it.
 func (p *pair) growth(written int64) int64 {
-	return max(0, min(written, p.want.Stat.Size-min(p.have.Stat.Size, p.have.Stat.Blocks*512)))
+	if !p.kept() {
+		return wholeBlocks(written)
+	}
+	allocated := min(wholeBlocks(p.have.Stat.Size), p.have.Stat.Blocks*512)
+	return wholeBlocks(max(0, min(written, p.want.Stat.Size-allocated)))
 }
 
 // verify reads what staging will read of an inode.

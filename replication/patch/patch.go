@@ -2,9 +2,9 @@
 //
 // The differences are first written to a patch file in the staging directory of the first volume (replication.RewindDir). Renaming that file
 // commits the rewind. Every consistent replica is a prefix of the stream, so it has the old state, a complete patch, or the new state. Whichever
-// replica is promoted next finishes the patch from its own files, and needs no archive.
+// replica is promoted next finishes the patch from its own files. It needs an archive only if the rewind is in place.
 //
-// The rules are R1 to R9 in docs/protocol.md. Next is the rule by which a promotion acts, and Promotion.Run carries it out.
+// The rules are R1 to R10 in docs/protocol.md. Next is the rule by which a promotion acts, and Promotion.Run carries it out.
 package patch
 
 import (
@@ -76,11 +76,12 @@ func Next(found State, mayStage, unreported bool) Step {
 type Preparation struct {
 	Bookmark bool // set the bookmark that undoes the rewind, and wait until the archive has it on disk
 	Compare  bool // find the differences with Compare, because the archive may be behind the replica
+	InPlace  bool // wait until the archive has the restore point on disk, and leave the content out of the patch (R10)
 }
 
 // Prepare skips the bookmark only if the request in the log has waived the undo.
 func Prepare(r cluster.PendingRewind) Preparation {
-	return Preparation{Bookmark: !r.NoUndo, Compare: r.NoUndo}
+	return Preparation{Bookmark: !r.NoUndo, Compare: r.NoUndo, InPlace: r.NoUndo && r.InPlace}
 }
 
 // staging returns the staging directory of a volume, or 0. taken: something else has its name.
@@ -119,9 +120,13 @@ func Held(first *tree.Tree) bool {
 
 // HeldIn is Held for a volume that no server has open. root is the root directory of its files.
 func HeldIn(root string) bool {
+	return StagedIn(root) && unix.Lstat(filepath.Join(root, replication.RewindDir, patchName), new(unix.Stat_t)) == nil
+}
+
+// StagedIn reports whether the volume with this root directory has a staging directory.
+func StagedIn(root string) bool {
 	var st unix.Stat_t
-	dir := filepath.Join(root, replication.RewindDir)
-	return unix.Lstat(dir, &st) == nil && replication.IsStaging(st.Mode, st.Uid) && unix.Lstat(filepath.Join(dir, patchName), &st) == nil
+	return unix.Lstat(filepath.Join(root, replication.RewindDir), &st) == nil && replication.IsStaging(st.Mode, st.Uid)
 }
 
 // Find returns the state of the volumes of a service.

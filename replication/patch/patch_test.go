@@ -26,14 +26,15 @@ type rewound struct {
 	begin        int              // operations before the rewind
 	commit, done int              // operations up to and including each rename
 	old, wanted  string
+	source       *replica // if it was in place
 }
 
-func rewindRandomly(t *testing.T, disk string, rng *rand.Rand) rewound {
+func rewindRandomly(t *testing.T, disk string, rng *rand.Rand, request cluster.PendingRewind) rewound {
 	now := newReplica(t, disk, nil)
 	defer now.close()
 	now.work(rng, 10+rng.IntN(60))
 	then := newReplica(t, disk, now.ops)
-	defer then.close()
+	t.Cleanup(then.close)
 	if rng.IntN(3) == 0 { // the restore point is beyond a fork, which has used the same IDs for other files
 		then.work(rng, 20)
 	}
@@ -41,7 +42,13 @@ func rewindRandomly(t *testing.T, disk string, rng *rand.Rand) rewound {
 	r := rewound{begin: len(now.ops), old: now.text(), wanted: then.text()}
 	estimate, err := Plan(t.Context(), now.trees, pastOf(then, now))
 	must(t, err)
-	must(t, now.promote(attempt, pastOf(then, now)))
+	past := pastOf(then, now)
+	if request.InPlace {
+		now.source, r.source = then, then
+		past, err = Compare(t.Context(), treeState{trees: then.trees}, now.trees, func() {})
+		must(t, err)
+	}
+	must(t, now.promote(request, past))
 	expect(t, now, r.wanted, cluster.Rewound)
 	if got := now.reports[0]; got.Bytes > estimate.Bytes || got.Files > estimate.Changed+estimate.Recreated+estimate.Removed {
 		t.Errorf("the plan was %+v, but the rewind did more: %+v", estimate, got)
@@ -75,16 +82,23 @@ func eachSeed(t *testing.T, f func(t *testing.T, disk string, rng *rand.Rand)) {
 	}
 }
 
-// A successor has some prefix of the stream and no archive, and may be killed again and again.
-func TestEveryPrefixEndsInTheOldStateOrTheWantedOne(t *testing.T) {
+func eachRewind(t *testing.T, f func(t *testing.T, disk string, rng *rand.Rand, r rewound)) {
 	eachSeed(t, func(t *testing.T, disk string, rng *rand.Rand) {
-		r := rewindRandomly(t, disk, rng)
+		f(t, disk, rng, rewindRandomly(t, disk, rng, attempt))
+		f(t, disk, rng, rewindRandomly(t, disk, rng, inPlace))
+	})
+}
+
+// A successor has some prefix of the stream, and may be killed again and again. It has an archive only for a rewind in place.
+func TestEveryPrefixEndsInTheOldStateOrTheWantedOne(t *testing.T) {
+	eachRewind(t, func(t *testing.T, disk string, rng *rand.Rand, r rewound) {
 		cuts := []int{r.commit - 1, r.commit, r.done - 1, r.done, r.begin + rng.IntN(len(r.ops)-r.begin)}
 		for range 3 {
 			cuts = append(cuts, r.commit+rng.IntN(r.done-r.commit))
 		}
 		for _, cut := range cuts {
 			next := newReplica(t, disk, r.ops[:cut])
+			next.source = r.source
 			if held, want := Held(next.trees[0]), cut >= r.commit && cut < r.done; held != want || HeldIn(next.dir+"/0/tree") != want {
 				t.Fatalf("after %d operations Held is %v; the renames are %d and %d", cut, held, r.commit, r.done)
 			}
@@ -120,10 +134,10 @@ func TestEveryPrefixEndsInTheOldStateOrTheWantedOne(t *testing.T) {
 
 // After a power failure the files can be ahead of the journal, which is then replayed from its checkpoint.
 func TestFilesAheadOfTheJournal(t *testing.T) {
-	eachSeed(t, func(t *testing.T, disk string, rng *rand.Rand) {
-		r := rewindRandomly(t, disk, rng)
+	eachRewind(t, func(t *testing.T, disk string, rng *rand.Rand, r rewound) {
 		for range 3 {
 			next := newReplica(t, disk, r.ops[:r.commit])
+			next.source = r.source
 			next.checkpoint, next.life = r.commit-1, rng.IntN(r.done-r.commit)
 			if err := next.promote(later, nil); !errors.Is(err, errKilled) {
 				t.Fatalf("it was to be killed: %v", err)
@@ -148,7 +162,7 @@ func TestFilesAheadOfTheJournal(t *testing.T) {
 
 func TestBothRenamesPassTheBarrier(t *testing.T) {
 	disk := mountDisk(t, "128m")
-	r := rewindRandomly(t, disk, rand.New(rand.NewPCG(1, 1)))
+	r := rewindRandomly(t, disk, rand.New(rand.NewPCG(1, 1)), attempt)
 	for i, op := range r.ops {
 		if flagged := op.Flags&replication.FlagDurable != 0; flagged != (i+1 == r.commit || i+1 == r.done) {
 			t.Errorf("operation %d (%v to %q): FlagDurable is %v", i+1, op.Kind, op.NewName, flagged)
@@ -257,5 +271,34 @@ func TestAnEarlierPatchIsFinishedBeforeTheNextIsStaged(t *testing.T) {
 	expect(t, next, empty.text(), "")
 	if len(next.reports) != 2 || next.reports[0].Number != 3 || next.reports[1].Number != 4 || next.reports[1].Outcome != cluster.Rewound {
 		t.Errorf("reported %+v", next.reports)
+	}
+}
+
+func TestARewindInPlaceNeedsNoSecondCopy(t *testing.T) {
+	then, _ := shrunk(t, mountDisk(t, "80m"), 12)
+	for name, id := range map[string]ID{"overwritten": 2, "replaced": 3} {
+		t.Run(name, func(t *testing.T) {
+			disk := mountDisk(t, "80m")
+			now := newReplica(t, disk, []replication.Op{{Kind: replication.Create, Volume: 1, ID: id, Parent: 1, Name: "table", Mode: fileMode, Time: 1e9}})
+			defer now.close()
+			for i := range int64(12) {
+				now.do(write(id, i<<20, 1<<20, 2))
+			}
+			must(t, unix.Mount("", disk, "", unix.MS_REMOUNT, "size=18m"))
+			if e, err := Plan(t.Context(), now.trees, pastOf(then, now)); err != nil || e.InPlace[0] > 100_000 {
+				t.Errorf("the plan is %+v, %v", e, err)
+			}
+			if err := now.promote(inPlace, pastOf(then, now)); !errors.Is(err, errNoArchive) || !Held(now.trees[0]) {
+				t.Fatalf("without an archive: %v", err)
+			}
+			now.source = newReplica(t, mountDisk(t, "80m"), append(slices.Clone(then.ops), write(2, 2<<20, 1, 9)))
+			defer now.source.close()
+			if err := now.promote(later, nil); !errors.Is(err, errOtherContent) || !Held(now.trees[0]) {
+				t.Fatalf("with the archive of another history: %v", err)
+			}
+			now.source = then
+			must(t, now.promote(later, nil))
+			expect(t, now, then.text(), cluster.Rewound)
+		})
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/replication/delta"
 	"github.com/hanode/hanode/replication/tree"
 )
 
@@ -17,6 +18,8 @@ type Promotion struct {
 	// Open opens the restore point of each volume, with its differences from the present state. See Prepare.
 	// It is nil unless this is the attempt of the pending rewind.
 	Open func(context.Context) (past []Past, done func(), err error)
+	// Source opens the restore point to which an in-place patch refers.
+	Source func(context.Context, cluster.Position) (s delta.State, done func(), err error)
 	// Report returns when the log has the result, or is not waiting for it.
 	Report func(context.Context, cluster.RewindResult) error
 	// Barrier makes the local journal durable, and the files with all that is applied (R4).

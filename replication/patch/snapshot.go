@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/delta"
@@ -121,6 +122,11 @@ func (s *snapshot) ReadAt(id ID, b []byte, off int64) error {
 	n, err := s.file(id)
 	if err == nil {
 		_, err = delta.ReadAt(s.state, n, b, off)
+	}
+	if err != nil {
+		if path, ok := delta.PathOf(s.state, delta.Ref{Volume: s.volume, ID: id}); ok {
+			return fmt.Errorf("cannot read %q: %w", strings.Join(path, "/"), err)
+		}
 	}
 	return err
 }

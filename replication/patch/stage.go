@@ -21,7 +21,7 @@ const (
 
 // stage writes the patch and commits it. Before the commit it changes nothing outside the staging directories (R3).
 func (w *writer) stage(past []Past) error {
-	h := header{number: w.Pending.Number, attempt: w.Pending.Attempt}
+	h := header{number: w.Pending.Number, attempt: w.Pending.Attempt, inPlace: Prepare(w.Pending).InPlace, source: w.Pending.To}
 	var stagers []*stager
 	for i, v := range w.Volumes {
 		changes, err := past[i].Changes() // before the staging directory is one of them
@@ -35,6 +35,11 @@ func (w *writer) stage(past []Past) error {
 		h.staging = append(h.staging, dir)
 		stagers = append(stagers, &stager{writer: w, volume: uint8(i + 1), tree: v.Tree, past: past[i], changes: changes, dir: dir, recreated: map[ID]ID{}})
 	}
+	if h.inPlace { // the directory must keep the restore point even if only the standby gets the commit
+		if err := w.Barrier(); err != nil {
+			return err
+		}
+	}
 	d, err := newDraft(w, h)
 	if err != nil {
 		return err
@@ -42,7 +47,7 @@ func (w *writer) stage(past []Past) error {
 	for _, s := range stagers {
 		s.draft = d
 	}
-	for _, step := range []func(*stager) error{(*stager).recreate, (*stager).names, (*stager).inodes, (*stager).reserve} {
+	for _, step := range []func(*stager) error{(*stager).recreate, (*stager).names, (*stager).shrink, (*stager).inodes, (*stager).reserve} {
 		for _, s := range stagers {
 			if err := w.finish(step(s)); err != nil {
 				return err
@@ -189,7 +194,7 @@ func (s *stager) checkPlaced(placed map[ID]string, parked map[ID]bool) error {
 	return nil
 }
 
-// inodes adds contents and attributes to the patch. The content of recreated files is written directly.
+// inodes adds contents and attributes to the patch. The content of recreated files is written directly, unless the rewind is in place.
 func (s *stager) inodes() error {
 	s.want, s.have = make([]byte, writeSize), make([]byte, writeSize)
 	for i := range s.pairs {
@@ -242,6 +247,9 @@ func (s *stager) content(p *pair) (written bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	if s.draft.inPlace {
+		emit = func(volume uint8, op replication.Op) error { return s.draft.add(volume, reference(op, p.ID)) }
+	}
 	before := s.draft.bytes
 	for _, r := range ranges {
 		for off, end := r.Off, r.Off+r.Len; off < end; off += writeSize {
@@ -258,7 +266,7 @@ func (s *stager) content(p *pair) (written bool, err error) {
 			}
 		}
 	}
-	if p.kept() {
+	if p.kept() || s.draft.inPlace {
 		s.growth += p.growth(s.draft.bytes - before)
 	}
 	return written || s.draft.bytes > before, nil
@@ -292,7 +300,7 @@ func differing(a, b []byte) (out []Range) {
 
 // reserve occupies the space by which files will grow, so that a full disk shows before the commit.
 func (s *stager) reserve() error {
-	if s.growth == 0 {
+	if s.growth <= 0 {
 		return nil
 	}
 	id, err := s.create(s.volume, s.dir, reserveName, fileMode)

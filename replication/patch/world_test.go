@@ -19,6 +19,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication"
+	"github.com/hanode/hanode/replication/delta"
 	"github.com/hanode/hanode/replication/tree"
 )
 
@@ -41,10 +42,11 @@ func mountDisk(t *testing.T, size string) string {
 
 // replica is two real volumes, and the stream of which they are the result.
 type replica struct {
-	t     *testing.T
-	dir   string
-	trees []*tree.Tree
-	ops   []replication.Op
+	t      *testing.T
+	dir    string
+	trees  []*tree.Tree
+	ops    []replication.Op
+	source *replica // the restore point in its archive, or nil
 
 	life       int // operations until Submit fails; negative: it never does
 	durable    int // operations that the journal has on disk
@@ -86,7 +88,7 @@ func (r *replica) do(op replication.Op) {
 	r.ops = append(r.ops, op)
 }
 
-var errKilled = errors.New("killed")
+var errKilled, errNoArchive = errors.New("killed"), errors.New("no archive")
 
 func (r *replica) Submit(op *replication.Op) (uint64, error) {
 	if r.life == 0 {
@@ -113,12 +115,19 @@ func (r *replica) Done(_ uint64, err error) {
 // pending is the rewind of all tests, as its first and a later tenure see it.
 var (
 	attempt = cluster.PendingRewind{Number: 3, Attempt: 7, Grant: 7}
+	inPlace = cluster.PendingRewind{Number: 3, Attempt: 7, Grant: 7, To: cluster.Position{Epoch: 4, Gen: 5, Seq: 6}, NoUndo: true, InPlace: true}
 	later   = cluster.PendingRewind{Number: 3, Attempt: 7, Grant: 8}
 )
 
 // promote runs a promotion. past is nil on a node without an archive.
 func (r *replica) promote(pending cluster.PendingRewind, past []Past) error {
 	p := Promotion{Pending: pending, Progress: func() {}, Disk: func(_ int64, f func() error) error { return f() },
+		Source: func(_ context.Context, at cluster.Position) (delta.State, func(), error) {
+			if r.source == nil || at != inPlace.To {
+				return nil, nil, errNoArchive
+			}
+			return treeState{trees: r.source.trees}, func() {}, nil
+		},
 		Barrier: func() error {
 			r.durable, r.checkpoint = len(r.ops), len(r.ops)-1
 			return nil

@@ -12,6 +12,7 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"runtime/debug"
 	"strconv"
 	"sync"
@@ -23,6 +24,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication/archive"
 	"github.com/hanode/hanode/replication/delta"
+	"github.com/hanode/hanode/replication/patch"
 )
 
 // Subcommand is the hidden command that runs a recorder.
@@ -96,7 +98,11 @@ func Serve(control io.Reader, log *slog.Logger) error {
 	if err := configs.Decode(&cfg); err != nil {
 		return fmt.Errorf("cannot read the recorder's configuration: %w", err)
 	}
-	a, err := archive.Open(archive.Config{Dir: cfg.Dir, Service: cfg.Service, Boot: cfg.Boot, Limits: cfg.Limits, Log: log, RepairWait: repairWait})
+	rewinding := func() bool {
+		return len(cfg.Volumes) > 0 && patch.StagedIn(filepath.Join(cfg.Volumes[0].Backing, "tree"))
+	}
+	a, err := archive.Open(archive.Config{Dir: cfg.Dir, Service: cfg.Service, Boot: cfg.Boot, Limits: cfg.Limits, Log: log,
+		RepairWait: repairWait, Rewinding: rewinding})
 	if err != nil {
 		return err
 	}

@@ -87,6 +87,7 @@ func (w *works) makeWritable() error {
 func (w *works) rewind(ctx context.Context) ([]cluster.RewindResult, error) {
 	f := w.known()
 	p := patch.Promotion{Pending: f.Rewind, Report: w.reportRewind, Barrier: w.stream.Barrier, Progress: func() { w.promotion.steps.Add(1) },
+		Source: w.openSource,
 		Disk: func(bytes int64, change func() error) error {
 			w.promotion.steps.Add(1)
 			return w.disk.duringBulk(bytes, change)
@@ -180,6 +181,8 @@ func (w *works) openRestorePoint(ctx context.Context, r cluster.PendingRewind) (
 	defer cancel()
 	if how.Bookmark {
 		err = w.setUndoBookmark(marked, rec, r.Number)
+	} else if how.InPlace {
+		err = rec.WaitFor(marked, r.To)
 	}
 	if err == nil {
 		past, err = w.pastOf(ctx, snap, how, func() { w.promotion.steps.Add(1) })
@@ -189,6 +192,17 @@ func (w *works) openRestorePoint(ctx context.Context, r cluster.PendingRewind) (
 		return nil, nil, err
 	}
 	return past, snap.Close, nil
+}
+
+// openSource opens the restore point of an in-place patch, which any tenure may have to finish.
+func (w *works) openSource(ctx context.Context, at cluster.Position) (delta.State, func(), error) {
+	_, opened := UntilStalled(ctx, snapshotWait, func() uint64 { w.promotion.steps.Add(1); return 0 })
+	defer opened()
+	snap, err := recorder.Client{Socket: w.start.Recorder}.Open(ctx, delta.AtPosition(at))
+	if err != nil {
+		return nil, nil, fmt.Errorf("cannot open it on %s: %w", w.start.Name, err)
+	}
+	return snap, snap.Close, nil
 }
 
 // awaitQuiet waits until the promotion has deleted the files that were open without a name. With recording, it also

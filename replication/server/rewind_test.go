@@ -25,7 +25,8 @@ import (
 func (n *testNode) rewindTo(pos cluster.Position) cluster.RewindResult {
 	n.bed.Helper()
 	next := n.bed.facts.Epoch + 1
-	n.bed.facts.Rewind = cluster.PendingRewind{Number: 1, To: pos, Attempt: next, Grant: next, NoUndo: n.bed.facts.Rewind.NoUndo}
+	n.bed.facts.Rewind = cluster.PendingRewind{Number: 1, To: pos, Attempt: next, Grant: next,
+		NoUndo: n.bed.facts.Rewind.NoUndo, InPlace: n.bed.facts.Rewind.InPlace}
 	results := n.open().promote().Rewinds
 	if len(results) != 1 {
 		n.bed.Fatalf("results: %+v", results)
@@ -76,6 +77,9 @@ func TestARewindRestoresABookmarkAndCanBeUndone(t *testing.T) {
 		b.facts.Rewind.NoUndo = true
 		wantEqual(b, "outcome without undo", a.rewindTo(marks[1].Pos).Outcome, cluster.Rewound)
 		a.wantContent("data/tree/f", "new")
+		b.facts.Rewind.NoUndo, b.facts.Rewind.InPlace = true, true
+		wantEqual(b, "outcome in place", a.rewindTo(marks[0].Pos).Outcome, cluster.Rewound)
+		a.wantContent("data/tree/f", "old")
 	})
 }
 

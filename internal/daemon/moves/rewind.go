@@ -54,7 +54,7 @@ func (m *Mover) Rewind(ctx context.Context, r Rewind, p api.Progress) (*api.Outc
 
 func (m *Mover) requestRewind(ctx context.Context, r *Rewind) error {
 	to := r.Plan.Point.Position
-	request := &state.RewindRequest{Number: r.Plan.Number, Epoch: r.Epoch, Point: r.Point, NoUndo: r.NoUndo,
+	request := &state.RewindRequest{Number: r.Plan.Number, Epoch: r.Epoch, Point: r.Point, NoUndo: r.NoUndo, InPlace: r.Plan.InPlace,
 		ToEpoch: cluster.Epoch(to.Epoch), ToGen: cluster.Generation(to.Generation), ToSeq: to.Sequence}
 	if node := m.env.Snapshot().State().MemberByName(r.Plan.Point.Node); node != nil { // otherwise the log refuses
 		request.Node = node.No

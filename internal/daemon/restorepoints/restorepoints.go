@@ -223,6 +223,11 @@ func (b *Catalog) RecorderError(ctx context.Context, q api.PointQuery, err error
 	case errors.As(err, new(recorder.Refusal)):
 		return api.Refusal(err.Error(), "", "")
 	case !errors.As(err, &miss):
+		if st, _ := b.Recorder(q.Service).Status(ctx); st.Damaged != "" {
+			return &api.Error{Code: api.CodeFailed, What: err.Error(), Why: "the archive on " + b.Self + " has reported damage",
+				Do: "run the command on another node, or again when hanode rewind list " + q.Service + " shows the archive as repaired. " +
+					"If no repair is possible, copy the intact files from hanode rewind open"}
+		}
 		return err
 	case miss.Kind == delta.Ambiguous && miss.When.Pos != nil:
 		return &api.Error{Code: api.CodeUsage, What: miss.Text(zone), Do: "select the restore point by its time, or use another node's archive"}

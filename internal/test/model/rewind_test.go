@@ -9,10 +9,11 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/replication/delta"
 	"github.com/hanode/hanode/replication/patch"
 )
 
-// The model of a rewind (R1 to R7). Promotions act by patch.Next, and the log by state.RewindRecord.
+// The model of a rewind (R1 to R7, and R10). Promotions act by patch.Next, and the log by state.RewindRecord.
 //
 // There are two replicas, and only the first has the archive. The volume has two files, which a rewind changes one at a time.
 // The lease is taken as correct: a tenure ends before the next begins, at any instant.
@@ -20,6 +21,7 @@ import (
 // Operations in a journal.
 const (
 	opStage  = 's'
+	opPin    = 'p' // not an operation: the promotion applies and syncs the creation of the directory
 	opCommit = 'c'
 	opFirst  = '1'
 	opSecond = '2'
@@ -70,6 +72,9 @@ type rewindWorld struct {
 	paused  bool // the archive has missed the change of the second file, and records nothing
 	partial bool // the patch lacks that file
 
+	inPlace        bool // the patch refers to the archive
+	saved, expired bool // the restore point is on disk; it is gone
+
 	// The tenure.
 	leads, serving, tried, reported bool
 	todo                            string               // operations of the step that it is in
@@ -83,19 +88,24 @@ type rewindRules struct {
 	grants       cluster.Epoch
 	cuts         int
 
-	next    func(found patch.State, mayStage, unreported bool) patch.Step
-	noUndo  bool // what the operator has requested
-	prepare func(cluster.PendingRewind) patch.Preparation
-	barrier string // operations that are durable before they are applied
-	granted func(r *state.RewindRecord, e cluster.Epoch, to cluster.MemberNo, forced bool)
-	report  func(*state.RewindRecord, *cluster.RewindResult) bool
-	cancels bool // only the tenure that has staged a patch applies it
-	noSync  bool // a result is reported before the in-sync replica has the patch
+	next     func(found patch.State, mayStage, unreported bool) patch.Step
+	noUndo   bool // what the operator has requested
+	inPlace  bool
+	retains  func(delta.Retention) delta.Verdict
+	unsaved  bool // the commit does not wait until the restore point is on disk
+	unpinned bool // or until the staging directory is
+	skips    bool // a node without the restore point skips the writes
+	prepare  func(cluster.PendingRewind) patch.Preparation
+	barrier  string // operations that are durable before they are applied
+	granted  func(r *state.RewindRecord, e cluster.Epoch, to cluster.MemberNo, forced bool)
+	report   func(*state.RewindRecord, *cluster.RewindResult) bool
+	cancels  bool // only the tenure that has staged a patch applies it
+	noSync   bool // a result is reported before the in-sync replica has the patch
 }
 
 func correctRewind(anySuccessor bool) rewindRules {
 	return rewindRules{anySuccessor: anySuccessor, grants: 2, cuts: 1, next: patch.Next, prepare: patch.Prepare, barrier: string([]byte{opCommit, opDone}),
-		granted: (*state.RewindRecord).Granted, report: (*state.RewindRecord).Report}
+		retains: delta.Retention.Decide, granted: (*state.RewindRecord).Granted, report: (*state.RewindRecord).Report}
 }
 
 // successors calls to for every event that can happen next.
@@ -116,6 +126,7 @@ func (c *rewindRules) successors(w rewindWorld, to func(event string, next rewin
 		}
 	}
 	try("the archive pauses", func(w *rewindWorld) bool { w.paused = true; return w.epoch == 0 })
+	try("the restore point expires", c.expire)
 	try("the promotion continues", c.promote)
 	try("the standby accepts an operation", func(w *rewindWorld) bool {
 		active, standby := &w.replicas[w.holder], &w.replicas[1-w.holder]
@@ -129,13 +140,24 @@ func (c *rewindRules) successors(w rewindWorld, to func(event string, next rewin
 		active := w.replicas[w.holder]
 		active.durable, active.dirty = len(active.journal), false
 		w.replicas[1-w.holder] = active
-		ok := w.leads && !w.both
+		ok := w.leads && !w.both && (!w.inPlace || active.applied > 0) // a node applies its journal before it leads
 		w.both = true
 		return ok
 	})
 	try("degrade", func(w *rewindWorld) bool { w.both = false; return w.leads })
 	try("the log gets the result", func(w *rewindWorld) bool { return c.deliver(w, w.result) })
 	try("the log gets an old result", func(w *rewindWorld) bool { return c.deliver(w, w.stale) })
+}
+
+// expire applies keep to a restore point that is overdue. The promotion has it open while it stages.
+func (c *rewindRules) expire(w *rewindWorld) bool {
+	own := &w.replicas[0]
+	r := delta.Retention{Files: make([]delta.File, 1), Bookmark: delta.NoFile, Open: delta.NoFile, Rewinding: own.files.dir != patch.Clean}
+	if w.holder == 0 && w.tried && (w.todo != "" || own.applied < len(own.journal)) {
+		r.Open = 0
+	}
+	w.expired = true
+	return w.inPlace && c.retains(r).Delete > 0
 }
 
 func (c *rewindRules) grant(w *rewindWorld, to int) bool {
@@ -187,6 +209,7 @@ func (w *rewindWorld) cut(i, kept, ahead int) {
 	}
 	*r = rewindReplica{journal: r.journal[:kept], durable: kept, applied: kept, files: now, dirty: true}
 	w.cuts++
+	w.expired = w.expired || i == 0 && w.inPlace && !w.saved
 	if i == w.holder {
 		w.endTenure()
 	} else if w.leads {
@@ -201,6 +224,11 @@ func (c *rewindRules) promote(w *rewindWorld) bool {
 	switch {
 	case !w.leads || w.serving || own.applied < len(own.journal):
 		return false
+	case strings.HasPrefix(w.todo, string(opPin)):
+		if w.todo = w.todo[1:]; !c.unpinned {
+			own.durable = len(own.journal)
+		}
+		return true
 	case w.todo != "":
 		own.journal, w.todo = own.journal+w.todo[:1], w.todo[1:]
 		return true
@@ -228,10 +256,19 @@ func (c *rewindRules) promote(w *rewindWorld) bool {
 			w.broken = "the previous state is given up without a waiver"
 		}
 		w.todo, w.partial = string([]byte{opStage, opCommit}), paused && !how.Compare
+		if w.inPlace, w.saved = how.InPlace, how.InPlace && !c.unsaved; w.inPlace {
+			w.todo = string([]byte{opStage, opPin, opCommit})
+		}
 		if w.attempts++; w.attempts > 1 || w.holder != 0 {
 			w.broken = "a rewind was staged twice, or on another node"
 		}
 	case patch.Apply:
+		if w.inPlace && w.holder == 0 && w.expired {
+			w.broken = "no archive can finish the rewind"
+		} else if w.inPlace && w.holder != 0 {
+			w.todo = string(opDone)
+			return c.skips
+		}
 		if w.todo = string([]byte{opFirst, opSecond, opDone}); w.partial {
 			w.todo = string([]byte{opFirst, opDone})
 		}
@@ -285,7 +322,7 @@ func (c *rewindRules) deliver(w *rewindWorld, result cluster.RewindResult) bool 
 
 // explore searches breadth-first. It returns a shortest counterexample, and the outcomes with which the service has started.
 func (c *rewindRules) explore() (states int, broken string, trace []string, outcomes map[cluster.RewindOutcome]bool) {
-	first := rewindWorld{both: true, record: state.RewindRecord{Request: state.RewindRequest{Number: 1, Node: 1, NoUndo: c.noUndo}}}
+	first := rewindWorld{both: true, record: state.RewindRecord{Request: state.RewindRequest{Number: 1, Node: 1, NoUndo: c.noUndo, InPlace: c.inPlace}}}
 	outcomes = map[cluster.RewindOutcome]bool{}
 	states, broken, trace = search(first, c.successors, func(w *rewindWorld) string {
 		if w.serving && w.broken == "" {
@@ -319,6 +356,18 @@ func TestARewindNeverShowsAMixture(t *testing.T) {
 				t.Errorf("the service has started only after %v", outcomes)
 			}
 		})
+	}
+}
+
+// rewindInPlace has three grants, so that the service can return to the node with the archive.
+func (c *rewindRules) rewindInPlace() { c.noUndo, c.inPlace, c.grants = true, true, 3 }
+
+func TestARewindInPlaceCanAlwaysBeFinished(t *testing.T) {
+	c := correctRewind(false)
+	c.rewindInPlace()
+	states, broken, trace, outcomes := c.explore()
+	if t.Logf("%d states", states); broken != "" || !outcomes[cluster.Rewound] {
+		t.Fatalf("%s (%v):\n%s", broken, outcomes, strings.Join(trace, "\n"))
 	}
 }
 
@@ -356,6 +405,13 @@ func TestMistakesInARewindAreFound(t *testing.T) {
 		}},
 		{"R4: no barrier at the commit", "mixture|wrong result", func(c *rewindRules) { c.barrier = string(opDone) }},
 		{"R4: no barrier at the finish", "mixture|wrong result", func(c *rewindRules) { c.barrier = string(opCommit) }},
+		{"R10: the restore point is only in memory", "no archive", func(c *rewindRules) { c.rewindInPlace(); c.unsaved = true }},
+		{"R10: the staging directory is not durable", "no archive", func(c *rewindRules) { c.rewindInPlace(); c.unpinned = true }},
+		{"R10: a node without the point finishes", "mixture|wrong result", func(c *rewindRules) { c.rewindInPlace(); c.skips = true }},
+		{"R10: restore points expire during a rewind", "no archive", func(c *rewindRules) {
+			c.rewindInPlace()
+			c.retains = func(r delta.Retention) delta.Verdict { r.Rewinding = false; return r.Decide() }
+		}},
 		{"R7: the evidence is removed first", "wrong result", instead(patch.Applied, patch.Remove)},
 		{"R7: a result is reported before a sync", "wrong result", func(c *rewindRules) { c.noSync = true }},
 		{"R7: an earlier tenure's result counts", "wrong result", func(c *rewindRules) {

@@ -85,6 +85,8 @@ var table = []entry{
 		{env: "HANODE_REWIND=${DURATION:-1h}", packages: lab, run: "^TestTheCounterIsRightAtEverySecond$"}}},
 	{suite, "rewind-databases", "15 min", "Rewinds of databases under load", "postgresql, mariadb-server, sqlite3", []step{
 		{env: "HANODE_REWIND_POINTS=${POINTS:-20}", packages: lab, run: "DatabasesOpenEveryRestorePoint|ARewindThatFails"}}},
+	{suite, "rewind-space", "6 min", "Rewinds and their undo on nearly full disks", ext4 + ", python3", []step{
+		{env: "HANODE_REWIND_SPACE=1", packages: lab, run: "^TestTightDisk", timeout: "40m", flags: serial}}},
 	{suite, "jobs", "5 min", "Backups, drills and their sandbox", "postgresql, restic, systemd", []step{
 		{env: "HANODE_JOBS=1 HANODE_JOBS_SCALE=$SCALE", packages: lab, run: "^TestJobs", timeout: "1h"}}},
 	{suite, "recovery", "3 min", "Recovery from restic on S3 after a total loss, and renaming a volume",

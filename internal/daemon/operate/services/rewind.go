@@ -40,6 +40,10 @@ func (b *Handlers) RewindTo(ctx context.Context, r api.RewindToRequest, p api.Pr
 		Point: pointText(&plan.Rewind.Point)}, p)
 	if err == nil {
 		out.From, out.TookMs = s.Name(), api.Ms(time.Since(began))
+		if r.NoUndo {
+			out.Text += ". An archive that has no disk space stays paused, so check that restore points are being recorded"
+			out.Next = append(out.Next, "hanode rewind list "+r.Service)
+		}
 	}
 	return out, err
 }

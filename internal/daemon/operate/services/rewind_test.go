@@ -27,9 +27,9 @@ func TestARewindThatDoesNotFitIsRefusedWithTheMissingAmount(t *testing.T) {
 		{replica("a", 200, 1), "a is short of 150 MiB"}, // its archive shares the file system
 		{loss.Replica{Node: "c"}, ""},
 	} {
-		err := checkRewindSpace(spec, plan, loss.Inventory{Replicas: []loss.Replica{x.replica}}, true)
-		if (err == nil) != (x.want == "") || err != nil && !strings.Contains(err.Error(), x.want) {
-			t.Errorf("%+v: %v, want %q", x.replica, err, x.want)
+		got := spaceShortage(spec, plan, loss.Inventory{Replicas: []loss.Replica{x.replica}}, true)
+		if (got == "") != (x.want == "") || !strings.Contains(got, x.want) {
+			t.Errorf("%+v: %v, want %q", x.replica, got, x.want)
 		}
 	}
 }

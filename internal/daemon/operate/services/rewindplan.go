@@ -144,7 +144,7 @@ func (b *Handlers) planRewind(ctx context.Context, r api.RewindToRequest, s *rew
 		obstacles = append(obstacles, strings.TrimSuffix(e.What+": "+e.Why, ": "))
 	}
 	return nil, refuseRewind(r.Service, cmp.Or(strings.Join(obstacles, "; "), "no node at this site keeps an archive"),
-		"see hanode rewind list "+r.Service+" and hanode status; hanode rewind restore can copy a restore point to another disk")
+		"see hanode rewind list "+r.Service+" and hanode status; to copy files from a restore point, even a partly damaged one, mount it with hanode rewind open")
 }
 
 func askPlan(ctx context.Context, c *api.Client, r api.RewindToRequest) (*api.Plan, error) {
@@ -200,7 +200,7 @@ func (b *Handlers) planRewindHere(ctx context.Context, r api.RewindToRequest, s 
 	}
 	number := nextRewindNumber(s.last.Request.Number, st.Bookmarks)
 	p := &api.Plan{Rewind: &api.RewindPlan{Point: b.Points.PointOf(found), When: pinned(r.When, found), Number: number, Undo: cluster.UndoBookmark(number),
-		ChangedFiles: e.Changed, RecreatedFiles: e.Recreated, RemovedFiles: e.Removed, Bytes: e.Bytes, SpaceBytes: e.Space}}
+		ChangedFiles: e.Changed, RecreatedFiles: e.Recreated, RemovedFiles: e.Removed, Bytes: e.Bytes, SpaceBytes: e.Space, InPlaceBytes: e.InPlace}}
 	if r.NoUndo {
 		p.Rewind.Undo = ""
 	}
@@ -267,11 +267,16 @@ func (b *Handlers) completeRewindPlan(ctx context.Context, p *api.Plan, request 
 	r, service := p.Rewind, request.Service
 	node, point := r.Point.Node, pointText(&r.Point)
 	inv := b.Replicas.Inventory(ctx, service)
-	if err := checkRewindSpace(s.spec, r, inv, !s.upgraded); err != nil {
+	if err := fitRewind(s, r, inv, request.NoUndo); err != nil {
 		return err
 	}
-	if checkRewindSpace(s.spec, r, inv, true) != nil {
-		p.Warnings = append(p.Warnings, "the archives may not have the disk space to record the result. They then delete their oldest restore points, or pause")
+	if r.InPlace {
+		p.Warnings = append(p.Warnings, "the disks have no space for a second copy of the data, so the files are overwritten in place. "+
+			"If "+node+" fails meanwhile, "+service+" stays down until a node whose archive has the restore point has finished the rewind")
+	}
+	if spaceShortage(s.spec, r, inv, true) != "" {
+		p.Warnings = append(p.Warnings, "the archives may not have the disk space to record the result. They then pause, or delete their "+
+			"oldest restore points, which may include this one. To keep an earlier point for a second attempt, first mount it with hanode rewind open")
 	}
 	p.Order = fmt.Sprintf("rewind of %s to %s, from the archive on %s", service, point, node)
 	step := func(who, format string, args ...any) {
@@ -335,8 +340,32 @@ func rewindOutage(restart forecast.Forecast, last *cluster.RewindResult) forecas
 		Text: fmt.Sprintf("at least %s to stop and start (D-%d), plus the time to write and any crash recovery. %s", human.Duration(restart.Outage), restart.Decision, writing)}
 }
 
-// checkRewindSpace refuses a rewind that would take a reachable replica below min_free. withArchive also counts the recording of it.
-func checkRewindSpace(spec *cluster.ServiceSpec, r *api.RewindPlan, inv loss.Inventory, withArchive bool) error {
+// fitRewind refuses a rewind that does not fit on a reachable replica. Without an undo, it first falls back to a rewind in place.
+func fitRewind(s *rewindable, r *api.RewindPlan, inv loss.Inventory, noUndo bool) error {
+	short := spaceShortage(s.spec, r, inv, !s.upgraded)
+	if short == "" {
+		return nil
+	}
+	do := "free up disk space, or copy the restore point to another disk with hanode rewind restore"
+	if s.upgraded && len(r.InPlaceBytes) > 0 {
+		inPlace := *r
+		inPlace.InPlace, inPlace.SpaceBytes = true, r.InPlaceBytes
+		switch stillShort := spaceShortage(s.spec, &inPlace, inv, false); {
+		case noUndo && stillShort == "":
+			*r = inPlace
+			return nil
+		case noUndo:
+			short = stillShort
+		case stillShort == "":
+			do = "free up disk space, or add --no-undo, which discards the present state and fits on these disks"
+		}
+	}
+	return refuseRewind(s.spec.Name, short, do)
+}
+
+// spaceShortage names the reachable replicas that a rewind would take below min_free. withArchive also counts the recording of it.
+// A rewind in place may use half of min_free, because a paused archive has taken all other space. Less would cost the archive.
+func spaceShortage(spec *cluster.ServiceSpec, r *api.RewindPlan, inv loss.Inventory, withArchive bool) string {
 	var short []string
 	for _, x := range inv.Replicas {
 		if !x.Reachable || len(x.Disks) != len(r.SpaceBytes) {
@@ -351,18 +380,17 @@ func checkRewindSpace(spec *cluster.ServiceSpec, r *api.RewindPlan, inv loss.Inv
 		}
 		for i, d := range x.Disks {
 			reserve := cmp.Or(spec.Rewind.MinFree, d.SizeBytes/10)
+			if r.InPlace && !withArchive {
+				reserve /= 2
+			}
 			if n := need[d.Device]; n > 0 && n+reserve > d.FreeBytes {
-				short = append(short, fmt.Sprintf("%s is short of %s for volume %s (%s free, %s needed, and min_free is %s)",
+				short = append(short, fmt.Sprintf("%s is short of %s for volume %s (%s free, %s needed, and %s must stay free)",
 					x.Node, human.Bytes(human.RoundUp(n+reserve-d.FreeBytes)), spec.Volumes[i].Name, human.Bytes(d.FreeBytes), human.Bytes(human.RoundUp(n)), human.Bytes(human.RoundUp(reserve))))
 			}
 			delete(need, d.Device)
 		}
 	}
-	if len(short) > 0 {
-		return refuseRewind(spec.Name, strings.Join(short, "; "),
-			"free up disk space or lower min_free, or copy the restore point to another disk with hanode rewind restore")
-	}
-	return nil
+	return strings.Join(short, "; ")
 }
 
 func sum(all []int64) (n int64) {

@@ -78,6 +78,20 @@ func TestARewindNeedsAnArchiveAndSpaceToUndoIt(t *testing.T) {
 		Inventory("b 1"), EditInventory("b", func(r *loss.Replica) { r.Disks = make([]loss.Disk, 2) }))
 }
 
+func TestARewindIsInPlaceOnlyIfNothingElseFits(t *testing.T) {
+	try := suite(t, (*Handlers).RewindTo, archived, Inventory("b 1"), ServerReturns(patch.Estimate{Space: []int64{300}, InPlace: []int64{10}}))
+	free := func(bytes int64) func(*Env) {
+		return EditInventory("b", func(r *loss.Replica) { r.Disks = []loss.Disk{{SizeBytes: 1000, FreeBytes: bytes}} })
+	}
+	r := rewindTo(Plan, "good")
+	try("with undo", r, `refused~add --no-undo`, free(100))
+	try("with undo, full", r, `refused~is short of | !refused~--no-undo`, free(55))
+	r.NoUndo = true
+	try("enough space", r, `Plan.Rewind.Number=1 | !Plan.Rewind.InPlace`, free(400))
+	try("at min_free", r, `Plan.Rewind.InPlace | Plan.Warnings~overwritten in place`, free(100))
+	try("full", r, `refused~b is short of 5 B`, free(55))
+}
+
 func TestThePlanAndTheResultOfARewind(t *testing.T) {
 	try := suite(t, (*Handlers).RewindTo, archived)
 	r := rewindTo(Plan, "good")
