@@ -120,6 +120,18 @@ func (v *Service) AwaitsFirstStart() bool {
 	return inTerm >= forkEpochs && v.Lock.Holder.Node == 0 && v.Files > 1
 }
 
+// followReplacement lets a restored service start from the member that has replaced its first node. That member has never
+// opened a replica, so it waits for the files too.
+func (s *State) followReplacement(v *Service) {
+	first := v.Lock.InSync.List()
+	if s.FeatureLevel < cluster.LevelEvidence || !v.AwaitsFirstStart() || len(first) != 1 {
+		return
+	}
+	if m := s.MemberByName(s.MemberName(first[0])); m != nil && m.No != first[0] && m.Role == cluster.RoleNode {
+		s.withData(v, &cluster.ServiceSpec{Nodes: []string{m.Name}})
+	}
+}
+
 // deriveFromSpec builds the records that specApply builds, for a spec that came from a backup. It also runs when the feature
 // level is raised, which repairs a cluster that an older version has restored.
 func (s *State) deriveFromSpec(index uint64, c *Command) {

@@ -292,10 +292,9 @@ func Open(cfg Config) (*Archive, error) {
 	if err == nil {
 		if report, _ := os.ReadFile(a.path(damagedName)); len(report) > 0 {
 			a.savedReport = string(report)
-			what, source, wasRepaired := strings.Cut(a.savedReport, ". "+repairedFrom)
-			if a.damage.add(what); wasRepaired {
-				a.damage.outcome = repairedFrom + source
-			}
+			what, outcome, _ := strings.Cut(a.savedReport, outcomeSeparator)
+			a.damage.add(what)
+			a.damage.outcome = outcome
 		}
 		err = a.finishSwap()
 	}

@@ -157,6 +157,8 @@ func (a *Archive) checkCopySpace(bytes int64) error {
 	return nil
 }
 
+var errCopyOutdated = errors.New("a restore point that was made during the transfer is missing from the copy, so the transfer will be repeated")
+
 // copyFrom replaces the archive with a peer's. It deletes nothing before the copy is complete and verified.
 func (a *Archive) copyFrom(ctx context.Context, p Peer) error {
 	if err := a.withOffer(p, func(o *Offer) error { return a.checkCopySpace(o.Bytes) }); err != nil {
@@ -191,8 +193,8 @@ func (a *Archive) copyFrom(ctx context.Context, p Peer) error {
 				begun.Offer.Bookmarks = append(begun.Offer.Bookmarks, b)
 			}
 		}
-		if err := a.mayReplace(&begun.Offer, began); err != nil {
-			return err
+		if err := a.mayReplace(&begun.Offer, began); err != nil { // the peer has that point by now
+			return errCopyOutdated
 		}
 		was := a.st
 		err := a.replace(func() error {

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 )
@@ -18,6 +17,8 @@ const (
 	maxDamaged = 1 << 16
 	// recheckAfter is when a scrub confirms a repair, which ends the report.
 	recheckAfter = time.Hour
+	// outcomeSeparator is between the report and the outcome of its repair, in the saved file.
+	outcomeSeparator = "\n\n"
 )
 
 // damage is what reads have found. It has its own lock, because reads hold any of the archive's.
@@ -155,8 +156,8 @@ func (a *Archive) maintainDamage() {
 	}
 	var report string
 	a.damage.with(func() {
-		if report = a.damage.report; report != "" && strings.HasPrefix(a.damage.outcome, repairedFrom) {
-			report += ". " + a.damage.outcome
+		if report = a.damage.report; report != "" && a.damage.outcome != "" {
+			report += outcomeSeparator + a.damage.outcome
 		}
 	})
 	if report == a.savedReport || a.claim() != nil { // the whole directory may have been deleted

@@ -2,6 +2,7 @@ package archive
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -11,22 +12,27 @@ import (
 // Find lists the latest changes of a path. It steps back through the restore points, and reads no file content.
 func (a *Archive) Find(ctx context.Context, volume uint8, path []string, limit int) (h History, err error) {
 	// Two views of the same state. older is taken back to each restore point, and newer follows one point behind.
+	var newer *Snapshot
+	back := walker{a: a}
 	older, err := a.Open(ctx, delta.When{})
+	if errors.As(err, new(pause)) {
+		older, newer, err = back.beginInMemory()
+	} else if err == nil {
+		back.at = older.Point.Place
+		if newer, err = a.Open(ctx, delta.AtPosition(older.Point.Pos)); err != nil {
+			older.Close()
+		}
+	}
 	if err != nil {
 		return h, err
 	}
 	defer older.Close()
-	newer, err := a.Open(ctx, delta.AtPosition(older.Point.Pos))
-	if err != nil {
-		return h, err
-	}
 	defer newer.Close()
 	a.mu.Lock()
 	points := slices.Clone(a.points)
 	a.mu.Unlock()
 	_, n, err := delta.Lookup(newer, volume, path)
 	h.Exists = n != nil
-	back := walker{a: a, at: older.Point.Place}
 	for i := len(points) - 1; i >= 0 && err == nil && ctx.Err() == nil; i-- {
 		sections, ok := back.to(points[i].Place)
 		if !ok {
@@ -57,6 +63,31 @@ type walker struct {
 	a     *Archive
 	at    delta.Place
 	index *index // of the file at.File
+}
+
+// beginInMemory starts at the latest state of an archive that cannot flush. The snapshots have its names and attributes, but not its content.
+func (w *walker) beginInMemory() (older, newer *Snapshot, err error) {
+	a := w.a
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if err := a.damage.frozen(); err != nil {
+		return nil, nil, err
+	}
+	if w.at.File = a.st.NextFile; !a.written {
+		w.at.Section, w.index = len(a.pending.sections), &index{sections: slices.Clone(a.pending.sections)}
+	}
+	open := func() *Snapshot {
+		s := a.newSnapshot(delta.Found{Place: delta.Place{File: a.st.NextFile}})
+		for r, n := range a.pending.Inodes() {
+			s.layer.PutInode(r, n)
+		}
+		for name, id := range a.pending.Entries {
+			s.layer.PutEntry(name, id)
+		}
+		a.register(s)
+		return s
+	}
+	return open(), open(), nil
 }
 
 // to returns the sections between a place and the previous one, newest first. ok is false if a file has expired or is damaged.

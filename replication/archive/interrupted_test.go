@@ -76,16 +76,14 @@ func TestARepairKeepsABookmarkThatWasSetDuringTheCopy(t *testing.T) {
 		err := p.a.Repair(p.Context(), []Peer{{"b", func(q Fetch) (Fetched, error) {
 			p.other.setPhase(Waiting, "")
 			got, err := p.other.Serve(p.Context(), q)
-			if q.Begin {
+			if q.Begin && (p.copies == 0 || name != "good") {
+				p.copies++
 				p.do(*replication.BookmarkOf(name, p.now.UnixNano()))
 				p.overwrite(p.live, 2*offerLag)
 				p.sync()
 			}
 			return got, err
 		}}})
-		if name == "good" {
-			err = p.repair()
-		}
 		p.must(err) // writes and backups do not prevent a repair
 		p.wantRepaired()
 		p.must(p.follow()) // records the bookmark of the backup again

@@ -388,6 +388,9 @@ func (s *session) pullBatch() (applied uint64, err error) {
 			if p, ok := a.head(); ok && op.Kind == replication.Mark && op.Name != "" {
 				p.Bookmark, p.MarkedAt, p.Until = op.Name, op.Time, p.From-1
 				a.addPoint(p)
+				if err := a.flush(); err != nil { // a bookmark that is listed must survive a crash
+					return err
+				}
 			}
 		}
 		a.markDiverged(a.st.History, a.st.Pos.Seq)

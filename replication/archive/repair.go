@@ -66,7 +66,10 @@ func (a *Archive) Repair(ctx context.Context, peers []Peer) error {
 			if failures[i] != nil {
 				continue
 			}
-			if failures[i] = repair(p); done() {
+			if failures[i] = repair(p); errors.Is(failures[i], errCopyOutdated) {
+				failures[i] = repair(p)
+			}
+			if done() {
 				a.repaired(p.Name)
 				return nil
 			}
@@ -84,13 +87,11 @@ func (a *Archive) Repair(ctx context.Context, peers []Peer) error {
 	return errors.New("cannot repair the archive " + why)
 }
 
-const repairedFrom = "It was repaired from "
-
 func (a *Archive) repaired(source string) {
 	a.cfg.Log.Info("the archive was repaired", "from", source)
 	a.damage.with(func() {
 		if len(a.damage.blocks) == 0 {
-			a.damage.outcome = repairedFrom + source
+			a.damage.outcome = "It was repaired from " + source
 		}
 	})
 }

@@ -185,7 +185,7 @@ func (a *Archive) keptFor(r *delta.Retention, v delta.Verdict) string {
 	case delta.ForMassChange:
 		until := "later writes need its space"
 		if v.Missing > 0 {
-			until = delta.FormatTime(a.cfg.now().Add(max(r.PauseEnds(v)-r.Now, 0)).Truncate(time.Minute))
+			until = "at least " + delta.FormatTime(a.cfg.now().Add(max(r.PauseEnds(v)-r.Now, 0)).Truncate(time.Minute))
 		}
 		return "; the state before a large deletion or rewrite is kept until " + until + ", and hanode rewind open keeps it longer"
 	case delta.ForRetry:

@@ -153,8 +153,8 @@ func TestTheLastPointBeforeAPauseIsOnDisk(t *testing.T) {
 	w.a.cfg.space = func() (int64, int64, error) { return w.cfg.Limits.MinFree + 150_000 - w.a.historyBytes, 1 << 41, nil }
 	w.a.maintain()
 	w.write(id, 0, 10)
-	w.do(*replication.BookmarkOf("good", w.now.UnixNano()))
 	good := w.pos()
+	w.tick(2 * time.Second)
 	w.between = func() {
 		if w.a.Status().Phase == Paused {
 			w.cancel()
@@ -165,6 +165,9 @@ func TestTheLastPointBeforeAPauseIsOnDisk(t *testing.T) {
 	}
 	if w.flush() == nil {
 		t.Fatal("the archive has not paused")
+	}
+	if h, err := w.a.Find(w.Context(), 1, []string{"file"}, 1); err != nil || len(h.Changes) != 1 || h.Changes[0].Before.Pos != good {
+		t.Errorf("find during the pause: %+v, %v", h, err)
 	}
 	w.must(w.a.WaitFor(w.Context(), good))
 	w.whileClosed(func() {})
@@ -201,4 +204,13 @@ func TestARewindKeepsItsUndoAndEarlierPoints(t *testing.T) {
 	if after(delta.Grace, 200_000); !strings.Contains(w.a.Status().Short, undo.Bookmark+" was deleted") {
 		t.Errorf("the loss is not reported: %+v", w.a.Status())
 	}
+}
+
+func TestARecordedBookmarkSurvivesACrash(t *testing.T) {
+	w, id := withFile(t)
+	w.write(id, 0, 10)
+	w.do(*replication.BookmarkOf("good", w.now.UnixNano()))
+	w.must(errors.Join(w.follow(), w.a.mirror.close()))
+	w.open()
+	w.wantPoint(delta.When{Bookmark: "good"})
 }

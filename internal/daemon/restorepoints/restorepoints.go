@@ -213,6 +213,9 @@ func (b *Catalog) ResolvePoint(ctx context.Context, q api.PointQuery) (delta.Fou
 
 // RecorderError explains an error of this node's recorder. If the restore point is missing, it lists those of all nodes. It returns nil for nil.
 func (b *Catalog) RecorderError(ctx context.Context, q api.PointQuery, err error) error {
+	if err == nil {
+		return nil
+	}
 	zone, _ := zoneOf(q)
 	zone = cmp.Or(zone, time.Local)
 	var miss *delta.Miss

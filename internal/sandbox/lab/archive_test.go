@@ -45,7 +45,7 @@ func (o *office) archives(host string) []api.Archive {
 func (o *office) awaitsArchives() {
 	o.Helper()
 	written := time.Now()
-	o.until("all archives have caught up", siteWait, func() bool {
+	o.waits("all archives have caught up", func() bool {
 		all := o.archives(nodeA)
 		return len(all) > 0 && !slices.ContainsFunc(all, func(a api.Archive) bool { return a.State != api.ArchiveRecording || !a.Latest.After(written) })
 	})

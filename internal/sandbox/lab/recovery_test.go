@@ -209,7 +209,7 @@ func TestRecoveryFromS3(t *testing.T) {
 	if got := o.types(nodeB, listVolumes); got != files {
 		t.Errorf("after a failover, the volumes contain\n%s\nwant\n%s", got, files)
 	}
-	o.tells(nodeB, loadRestic+"; restic check --read-data && restic snapshots", 0, "3 snapshots")
+	o.tells(nodeB, loadRestic+"; restic check --read-data && restic snapshots --tag complete", 0, "3 snapshots")
 	if got := o.types(nodeB, loadRestic+"; restic restore latest --target /root/again > /dev/null; "+strings.Replace(listVolumes, "/srv", "again/srv", 1)); got != files {
 		t.Errorf("the first backup of the new cluster contains\n%s\nwant\n%s", got, files)
 	}

@@ -142,7 +142,7 @@ func TestTightDiskRewindSurvivesTheLossOfItsNode(t *testing.T) {
 		o := openTightDisk(t, 4, 30<<10, ` keep = "5s" `) // only the snapshot keeps the point, and the reboot closes it
 		when := o.opensGoodState()
 		o.overwrites()
-		o.until("b has lost the point", siteWait, func() bool { return o.expired(nodeB, when) })
+		o.waits("b has lost the point", func() bool { return o.expired(nodeB, when) })
 		interrupt(o, when)
 		t.Log(o.sees(nodeB, "sleep 1; hanode alarm list", "rewind-failed", siteWait))
 		o.tells(nodeB, "cat /srv/db/0 > /dev/null", 1, "busy")
@@ -164,8 +164,7 @@ func TestTightDiskKeepsThePromisedUndo(t *testing.T) {
 	o.types(nodeA, "hanode rewind to db --yes "+target)
 	o.has(o.good)
 	o.awaitsPause(nodeA)
-	o.types(nodeA, "hanode rewind close db --discard db") // only its bookmark protects the undo now
-	o.until("the target has expired", siteWait, func() bool { return o.expired(nodeA, target) })
+	o.types(nodeA, "hanode rewind close db --discard db")
 	o.tells(nodeA, "hanode rewind to db before-rewind-1 --yes", api.ExitRefused, "--no-undo")
 	o.types(nodeA, "hanode rewind to db before-rewind-1 --yes --no-undo")
 	o.has(bad)

@@ -35,7 +35,7 @@ type restoreWorld struct {
 	log               *state.State // never modified; nodes do not write to it
 	index             uint64
 	nodes             [2]restoredNode
-	restores, applies int
+	restores, changes int
 	broken            string
 }
 
@@ -103,7 +103,7 @@ func addNode(name string, token []byte) *state.Command {
 
 func (c *restoreRules) successors(w restoreWorld, to func(string, restoreWorld)) {
 	for _, name := range []string{"a", "b", "c"} {
-		if event := "restore on " + name; w.restores < 2 && w.applies == 0 { // the second is from a backup of the restored cluster
+		if event := "restore on " + name; w.restores < 2 && w.changes == 0 { // the second is from a backup of the restored cluster
 			next := restoreWorld{log: w.log, restores: w.restores + 1}
 			from, _, err := w.log.Restore().BeginOn(name)
 			c.must(err)
@@ -115,11 +115,21 @@ func (c *restoreRules) successors(w restoreWorld, to func(string, restoreWorld))
 		return
 	}
 	for _, nodes := range []string{"a b", "b a", "b"} {
-		if next, event := w, "apply ["+nodes+"]"; w.restores+w.applies < 3 {
-			next.applies++
+		if next, event := w, "apply ["+nodes+"]"; w.restores+w.changes < 3 {
+			next.changes++
 			c.commit(&next, event, c.spec(w.log.Spec.N, nodes))
 			to(event, next)
 		}
+	}
+	if next := w; w.log.MemberByName("a") != nil && w.log.MemberByName("b") != nil && w.restores+w.changes < 3 {
+		token := &state.Token{Hash: []byte{byte(w.changes)}, Role: cluster.RoleNode, Until: 1, Replace: "a"}
+		add := addNode("a", token.Hash)
+		add.MemberAdd.Member.ID[1] = byte(w.changes + 1)
+		next.changes, next.nodes[0] = w.changes+1, restoredNode{}
+		if c.commit(&next, "replace", &state.Command{TokenCreate: token}, add); w.inSync(0) && !next.inSync(0) && !next.inSync(1) {
+			next.broken = "no node can take the files"
+		}
+		to("a is replaced", next)
 	}
 	for i, name := range []string{"a", "b"} {
 		for v, has := range w.nodes[i].volumes {
@@ -222,6 +232,13 @@ func TestMistakesInARestoreAreFound(t *testing.T) {
 		}},
 		{"a node does not wait until the first node is chosen", "empty volume", func(c *restoreRules) {
 			c.mayStart = func(self cluster.MemberNo, inSync cluster.MemberSet, _ bool) bool { return inSync.Has(self) }
+		}},
+		{"a replacement does not become the first node", "no node can", func(c *restoreRules) {
+			c.applied = func(command *state.Command, v *state.Service) {
+				if command.MemberAdd != nil && command.MemberAdd.Member.ID[1] != 0 {
+					v.Lock.InSync = cluster.SetOf(1)
+				}
+			}
 		}},
 		{"a standby waits too", "does not need", func(c *restoreRules) {
 			c.mayStart = func(cluster.MemberNo, cluster.MemberSet, bool) bool { return true }

@@ -3,7 +3,6 @@ package services
 import (
 	"cmp"
 	"context"
-	"strings"
 	"time"
 
 	"github.com/hanode/hanode/internal/daemon/commit"
@@ -11,9 +10,6 @@ import (
 
 // openWait is how long a start waits for a node to open files that have just been adopted or mounted.
 const openWait = 10 * time.Second
-
-// noticeWait is how long it waits while that node still asks for an adoption. The node looks five times a second.
-const noticeWait = 3 * time.Second
 
 // checkRestored refuses the first start after a restore while the node that the service starts from cannot open its data.
 // That start could only fail, and would leave a node without data recorded as the active one.
@@ -31,14 +27,13 @@ func (b *Handlers) checkRestored(ctx context.Context, service string) error {
 			return nil, nil
 		}
 		do := "start the service when " + node + " has opened its data (hanode volume status " + service + ")"
+		if !b.Peers.IsHeard(node) && node != b.Self {
+			do += ". If that node is lost, run hanode member replace " + node + ", and provide the files on its replacement"
+		}
 		if newest := inv.Newest(); newest != nil && newest.HasData && newest.Site == first.Site {
 			do += ". To use the replica on " + newest.Node + " instead, first run hanode force " + service + " --to " + newest.Node + " --accept-loss"
 		}
-		wait := openWait
-		if strings.Contains(first.Why, "hanode volume adopt") {
-			wait = noticeWait
-		}
-		return nil, commit.Passing(commit.Refused("start of "+service+" refused", cmp.Or(first.Why, node+" is unreachable"), do), "the data on "+node, wait)
+		return nil, commit.Passing(commit.Refused("start of "+service+" refused", cmp.Or(first.Why, node+" is unreachable"), do), "the data on "+node, openWait)
 	})
 	return err
 }
