@@ -13,12 +13,14 @@ import (
 const archiveSlack = time.Minute
 
 // AssessArchives adds the restore points that only the leaving nodes have. An unreachable node may leave if another one has
-// restore points, so that a failed machine can be replaced.
+// undamaged restore points, so that a failed machine can be replaced.
 func (g *Guard) AssessArchives(list *api.Archives, leaving ...string) {
 	if list.KeepMs == 0 {
 		return
 	}
-	staying := slices.DeleteFunc(slices.Clone(list.Nodes), func(a api.Archive) bool { return slices.Contains(leaving, a.Node) || a.Earliest.IsZero() })
+	staying := slices.DeleteFunc(slices.Clone(list.Nodes), func(a api.Archive) bool {
+		return slices.Contains(leaving, a.Node) || a.Earliest.IsZero() || a.Damage != ""
+	})
 	for _, a := range list.Nodes {
 		answer := loss.Answer{Service: list.Service}
 		switch {
@@ -26,10 +28,10 @@ func (g *Guard) AssessArchives(list *api.Archives, leaving ...string) {
 			continue
 		case a.State == api.ArchiveUnknown && len(staying) == 0:
 			answer.Verdict = loss.Unknown
-			answer.Sentence = fmt.Sprintf("the archive on %s could not be examined, and no other reachable node has restore points of %s", a.Node, list.Service)
+			answer.Sentence = fmt.Sprintf("the archive on %s could not be examined, and no other reachable node has undamaged restore points of %s", a.Node, list.Service)
 		case !a.Earliest.IsZero() && !slices.ContainsFunc(staying, func(other api.Archive) bool { return covers(&other, &a) }):
 			answer.Verdict = loss.Lost
-			answer.Sentence = fmt.Sprintf("%s has restore points of %s that no other reachable node has", a.Node, list.Service)
+			answer.Sentence = fmt.Sprintf("%s has restore points of %s that no other reachable node has in an undamaged archive", a.Node, list.Service)
 		default:
 			continue
 		}

@@ -12,6 +12,8 @@ func TestAnArchiveMayLeaveIfAnotherOneCoversIt(t *testing.T) {
 		return api.Archive{Earliest: api.At(time.Unix(from, 0)), Latest: api.At(time.Unix(until, 0)), Bookmarks: marks}
 	}
 	unknown := api.Archive{State: api.ArchiveUnknown}
+	damaged := period(100, 900)
+	damaged.Damage = "bad block"
 	for name, c := range map[string]struct {
 		leaves, stays api.Archive
 		want          string
@@ -23,6 +25,8 @@ func TestAnArchiveMayLeaveIfAnotherOneCoversIt(t *testing.T) {
 		"other is unknown": {period(100, 900), unknown, api.RiskLost},
 		"failed node":      {unknown, period(100, 900), api.RiskNothing},
 		"both are unknown": {unknown, unknown, api.RiskUnknown},
+		"other is damaged": {period(100, 900), damaged, api.RiskLost},
+		"failed, damaged":  {unknown, damaged, api.RiskUnknown},
 		"empty":            {api.Archive{}, unknown, api.RiskNothing},
 	} {
 		var g Guard

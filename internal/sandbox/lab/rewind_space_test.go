@@ -94,7 +94,7 @@ func TestTightDiskRewindAfterARewriteOfAllData(t *testing.T) {
 		o.awaitsPause(nodeA)
 		o.types(nodeA, "hanode service stop db --yes")
 		o.tells(nodeA, "hanode rewind to db --yes "+when, api.ExitRefused, "--no-undo")
-		t.Log(o.types(nodeA, "df -m /srv; hanode rewind to db --no-undo --yes "+when+" && hanode service start db"))
+		t.Log(o.types(nodeA, "df -m /srv; hanode rewind to db --node a --no-undo --yes "+when+" && hanode service start db"))
 		o.has(o.good)
 	})
 	t.Run("small files, bookmark", func(t *testing.T) {

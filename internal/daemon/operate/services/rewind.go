@@ -3,12 +3,16 @@ package services
 import (
 	"cmp"
 	"context"
+	"errors"
 	"strings"
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/moves"
 )
+
+// reopenWait is how long a refused plan is repeated for a stopped service. Its last active node reopens its replica after the stop.
+const reopenWait = 3 * time.Second
 
 // RewindTo plans a rewind, commits the request, and follows it to its end. The rewind does not depend on this call once the log has the request.
 func (b *Handlers) RewindTo(ctx context.Context, r api.RewindToRequest, p api.Progress) (*api.Outcome, error) {
@@ -30,6 +34,14 @@ func (b *Handlers) RewindTo(ctx context.Context, r api.RewindToRequest, p api.Pr
 		return nil, refuseRewind(r.Service, "--no-undo requires feature level 6", "upgrade all members, then run hanode upgrade finish")
 	}
 	plan, err := b.planRewind(ctx, r, &s)
+	var refusal *api.Error
+	for s.Stopped && !r.Local && errors.As(err, &refusal) && refusal.Code == api.CodeRefused && time.Since(began) < reopenWait {
+		time.Sleep(reopenWait / 10)
+		if s = b.rewindable(r.Service); s.refusal != nil {
+			return nil, s.refusal
+		}
+		plan, err = b.planRewind(ctx, r, &s)
+	}
 	if err != nil {
 		return nil, err
 	}
