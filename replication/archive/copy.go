@@ -157,7 +157,7 @@ func (a *Archive) checkCopySpace(bytes int64) error {
 	return nil
 }
 
-var errCopyOutdated = errors.New("a restore point that was made during the transfer is missing from the copy, so the transfer will be repeated")
+var errCopyOutdated = errors.New("a bookmark was set during the transfer, so the transfer will be repeated")
 
 // copyFrom replaces the archive with a peer's. It deletes nothing before the copy is complete and verified.
 func (a *Archive) copyFrom(ctx context.Context, p Peer) error {
