@@ -14,10 +14,10 @@ import (
 )
 
 func TestATemporaryFileThatCannotFitLeavesAGapAndKeepsTheHistory(t *testing.T) {
-	for _, kind := range []replication.Kind{replication.Unlink, replication.SetAttr} {
+	for kind, spare := range map[replication.Kind]int64{replication.Unlink: 20_000, replication.SetAttr: 200_000} {
 		w, id := withFile(t)
 		first := w.overwrite(id, 3)
-		w.free = w.cfg.Limits.MinFree + 200_000
+		w.free = w.cfg.Limits.MinFree + spare
 		w.a.maintain()
 		w.tick(5 * time.Second)
 		idle := w.now.Unix()
