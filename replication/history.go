@@ -9,8 +9,7 @@ type Turn struct {
 	First uint64             `json:"first"`
 	ID    TurnID             `json:"id,omitempty"`
 	Promise
-	// NewVolumes names the volumes that began empty or adopted in this turn, separated by spaces. No record carries it, because
-	// every replica is resynced after a change of volumes (D16), and then receives the history.
+	// NewVolumes names the volumes that began empty or adopted in this turn, separated by spaces.
 	NewVolumes string `json:"new_volumes,omitempty"`
 }
 

@@ -41,7 +41,7 @@ const (
 	SetXattr  Kind = 9  // Name = Data on ID
 	DelXattr  Kind = 10 // Name goes from ID
 	Forget    Kind = 11 // ID, unlinked and no longer open on the active, goes
-	Mark      Kind = 12 // no effect on the tree: the first record of a new epoch or generation; Off: its TurnID; Mode and Len: its Promise
+	Mark      Kind = 12 // no effect on the tree: the first record of a new epoch or generation; Off: its TurnID; Mode and Len: its Promise; Data: its NewVolumes
 
 	Detached Kind = 128 // stands for a large Write inside a journal, and never leaves it; see package journal
 )

@@ -1,6 +1,9 @@
 package replication
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // Guarantee names a class of writes that a replica is certain to have. The zero value claims nothing, and is what older versions record.
 type Guarantee uint8
@@ -30,6 +33,7 @@ const markAltered = 1 << 16
 func (t Turn) Mark() *Op {
 	op := MarkOf(t.ID)
 	op.Mode, op.Len = uint32(t.Replicated)|uint32(t.Inherited)<<8, int64(t.SyncVolumes)
+	op.Data = []byte(t.NewVolumes)
 	if t.Altered {
 		op.Mode |= markAltered
 	}
@@ -37,7 +41,7 @@ func (t Turn) Mark() *Op {
 }
 
 func turnOf(head Head, mark *Op) Turn {
-	return Turn{Epoch: head.Pos.Epoch, Gen: head.Pos.Gen, First: head.Pos.Seq, ID: TurnID(mark.Off),
+	return Turn{Epoch: head.Pos.Epoch, Gen: head.Pos.Gen, First: head.Pos.Seq, ID: TurnID(mark.Off), NewVolumes: string(mark.Data),
 		Promise: Promise{Replicated: Guarantee(mark.Mode), Inherited: Guarantee(mark.Mode >> 8), SyncVolumes: uint64(mark.Len),
 			Altered: mark.Mode&markAltered != 0}}
 }
@@ -45,4 +49,12 @@ func turnOf(head Head, mark *Op) Turn {
 // AlteredAfter reports whether a distrusted replica was promoted after a sequence number.
 func (h History) AlteredAfter(seq uint64) bool {
 	return slices.ContainsFunc(h, func(t Turn) bool { return t.Altered && t.First > seq })
+}
+
+// NewVolumesAfter names the volumes that began empty or adopted after a sequence number.
+func (h History) NewVolumesAfter(seq uint64) (names []string) {
+	for _, t := range h[len(h.Cut(seq)):] {
+		names = append(names, strings.Fields(t.NewVolumes)...)
+	}
+	return names
 }

@@ -83,6 +83,7 @@ type Preserved struct {
 	Shared  uint64              `json:"shared"` // the source has it up to here; the rest was saved as a divergent set, or discarded
 	History replication.History `json:"history"`
 	Origin  string              `json:"origin,omitempty"`
+	Filled  []string            `json:"filled,omitempty"` // the volumes that contain files
 }
 
 // ErrNoState is the error of LoadState and CheckHeader when there is no such file.

@@ -65,6 +65,7 @@ func NeedsNewGrant(f *cluster.Facts, openedIn cluster.Epoch) bool {
 
 // WhyHeld returns why a replica must not be overwritten with the data of a source, or "" if it may be. For forced, see Follow.
 func WhyHeld(r, source Replica, forced cluster.Epoch) string {
+	replaced := replacedVolume(&r, &source)
 	switch {
 	case r.Released, !r.Usable() && r.Damaged == nil && r.Reached.Seq == 0: // a repair has already passed the gate
 		return ""
@@ -72,12 +73,12 @@ func WhyHeld(r, source Replica, forced cluster.Epoch) string {
 		return "the service was forced to start from a replica that had been changed outside hanode, so this one may have the only intact copy of some files"
 	case r.Damaged != nil && !source.contains(*r.Damaged), !source.accountsFor(&r):
 		return "it is damaged, and may have writes that the active node does not have"
+	case replaced != "":
+		return "it has the files of an earlier volume " + replaced + ", which was removed and then added again without them"
 	case r.Damaged != nil && len(r.Adopted) == 0:
 		return ""
 	}
-	switch a, replaced := Follow("", r, source, forced), replacedVolume(&r, &source); {
-	case a.Safe() && replaced != "":
-		return "it has the files of an earlier volume " + replaced + ", which was removed and then added again without them"
+	switch a := Follow("", r, source, forced); {
 	case a.Safe():
 		return ""
 	case len(a.Losses) > 0 && len(a.Losses[0].Adopted) > 0:
@@ -90,13 +91,13 @@ func WhyHeld(r, source Replica, forced cluster.Epoch) string {
 }
 
 // replacedVolume returns a volume in which r has files, although the source has recreated it since their last common record.
+// If r has created or adopted that volume too, the other rules protect its files.
 func replacedVolume(r, source *Replica) string {
 	fork, _ := Shared(r, source)
-	for _, turn := range source.History[len(source.History.Cut(fork)):] {
-		for name := range strings.FieldsSeq(turn.NewVolumes) {
-			if fork > 0 && slices.Contains(r.Filled, name) {
-				return name
-			}
+	own := append(r.History.NewVolumesAfter(fork), unshared(r, fork)...)
+	for _, name := range source.History.NewVolumesAfter(fork) {
+		if fork > 0 && slices.Contains(r.Filled, name) && !slices.Contains(own, name) {
+			return name
 		}
 	}
 	return ""
@@ -121,7 +122,8 @@ func (r *Replica) accountsFor(other *Replica) bool {
 	var before replication.Turn
 	for _, turn := range r.History {
 		// A receipt can be behind its replica, so every later promotion must have had all synced writes.
-		if promotion := turn.Epoch > max(p.Epoch, before.Epoch) && turn.Gen > before.Gen; promotion && turn.Inherited < replication.AllSynced {
+		promotion := turn.Epoch > max(p.Epoch, before.Epoch) && turn.Gen > before.Gen
+		if promotion && (turn.Inherited < replication.AllSynced || !other.Reachable && before.Replicated < replication.AllSynced) {
 			return p.Seq == 0
 		}
 		proven = proven || before.Epoch == p.Epoch && before.Gen == p.Gen && min(before.Replicated, turn.Inherited) >= replication.AllSynced

@@ -51,3 +51,25 @@ func TestOnlyReplicasOnTheSameSideOfAnAlterationProveEachOther(t *testing.T) {
 		t.Error("a distrusted replica counts as proof")
 	}
 }
+
+func TestAReceiptProvesNothingAcrossAnAsynchronousFailover(t *testing.T) {
+	h := replication.History{{Epoch: 1, Gen: 1, First: 1}, {Epoch: 2, Gen: 2, First: 6, Promise: replication.Promise{Inherited: replication.AllAcknowledged}}}
+	if active := (Replica{History: h, Position: h.Last(9)}); active.accountsFor(&Replica{Reached: h.Last(3)}) {
+		t.Error("the writes after the receipt are not considered")
+	}
+}
+
+func TestFilesInARecreatedVolumeHoldAReplicaUnlessItsOwnTurnWroteThem(t *testing.T) {
+	at := func(node string, epoch cluster.Epoch, seq uint64) Replica {
+		h := replication.History{{Epoch: 1, First: 1}, {Epoch: epoch, First: 6, NewVolumes: "logs"}}.Cut(seq)
+		return Replica{Node: node, Reachable: true, HasData: true, Consistent: true, History: h, Position: h.Last(seq), JournalFrom: 1, Filled: []string{"logs"}}
+	}
+	source, damaged := at("b", 3, 9), at("a", 2, 5)
+	damaged.Consistent, damaged.Damaged = false, &damaged.Position
+	if WhyHeld(damaged, source, 3) == "" {
+		t.Error("a damaged replica loses the earlier volume")
+	}
+	if why := WhyHeld(at("a", 2, 8), source, 3); why != "" {
+		t.Errorf("held although a divergent set can save the files: %s", why)
+	}
+}

@@ -63,13 +63,10 @@ func (s *standbyCopy) discardsLocked() bool { return s.disk.state.Discards(s.cfg
 // atStakeLocked describes what this replica would lose by following a source.
 func (s *standbyCopy) atStakeLocked() loss.Replica {
 	r := s.disk.state.Describe(s.cfg.Journal.First(), s.cfg.Journal.Last())
+	r.Filled = s.cfg.filledVolumes()
 	if p := s.disk.state.Preserved; p != nil { // the rest was saved or discarded when the repair began
+		r.Filled = p.Filled
 		r.History, r.Position, r.JournalFrom, r.HasData = p.History.Cut(p.Shared), p.History.Last(p.Shared), p.Shared+1, p.Shared > 0
-	}
-	for _, v := range s.cfg.Volumes {
-		if r.Consistent && v.Tree.Count() > 1 {
-			r.Filled = append(r.Filled, v.Name)
-		}
 	}
 	r.Node, r.NoHistory = "replica", false
 	return r

@@ -89,7 +89,8 @@ func (s *standbyCopy) takeSnapshot(ctx context.Context, src *source, st start) (
 	if applied {
 		s.pauseApplier()
 		if err = s.cfg.Snapshots.Take(ctx); err == nil {
-			return sharedWith(journal.Preserved{Pos: last, Shared: last.Seq, History: state.History.Cut(last.Seq), Origin: src.ownOrigin}, st), nil
+			return sharedWith(journal.Preserved{Pos: last, Shared: last.Seq, History: state.History.Cut(last.Seq), Origin: src.ownOrigin,
+				Filled: s.cfg.filledVolumes()}, st), nil
 		}
 		s.resumeApplier()
 	}

@@ -19,6 +19,11 @@ func TestAReplicaInRepairIsHeldAgainstAnOlderActive(t *testing.T) {
 	s := &standbyCopy{copyRun: &copyRun{cfg: Config{Journal: newGroup(t, 1).nodes[0].j}}}
 	s.disk.state = journal.State{Inconsistent: true, Preserved: &p}
 	held := func(active *hello) bool { return loss.WhyHeld(s.atStakeLocked(), active.asReplica("active"), 2) != "" }
+	recreated := activeFrom(150)
+	recreated.History[len(recreated.History)-1].NewVolumes = "logs"
+	if p.Filled = []string{"logs"}; !held(recreated) {
+		t.Error("it gives up the preserved files of an earlier volume")
+	}
 	older := activeFrom(51)
 	if held(activeFrom(150)) || !held(older) {
 		t.Fatal("it must follow an active that has its preserved state, and no other")

@@ -17,3 +17,13 @@ func (run *copyRun) forksBeforeChangeLocked(peer *hello, fork uint64) bool {
 	changed := max(run.disk.state.Changes.Epoch(), peer.Changed)
 	return changed != 0 && run.disk.state.History.Last(fork).Epoch <= changed
 }
+
+// filledVolumes names the volumes that contain files.
+func (c *Config) filledVolumes() (names []string) {
+	for _, v := range c.Volumes {
+		if v.Tree.Count() > 1 {
+			names = append(names, v.Name)
+		}
+	}
+	return names
+}
