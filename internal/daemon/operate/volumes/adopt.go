@@ -235,6 +235,10 @@ func (b *Handlers) releaseVolume(ctx context.Context, r api.VolumeRequest, p api
 	}
 	out := &api.VolumeAnswer{Action: r.Action, Service: r.Service, Plan: r.Plan}
 	out.Text = append(out.Text, fmt.Sprintf("the files of %s on %s become the plain directory %s; no data is copied, and other nodes keep their replicas", name, self, to))
+	if at.Removed && served != "" { // otherwise finish examines it
+		data, _ := b.DataID(at.Backing) // without it, no state is found
+		warnIfDistrusted(out, server.WhyDistrusted(ctx, data, disks.FirstBacking(&d.Spec), []cluster.VolumeSpec{{Name: r.Volume, Backing: at.Backing}}))
+	}
 	if r.Plan {
 		return out, nil
 	}
@@ -306,8 +310,12 @@ func (b *Handlers) finish(ctx context.Context, data, service string, had map[str
 	if err := server.Finish(ctx, data, service, boot, all, b.Log); err != nil {
 		return err
 	}
-	if why := server.WhyDistrusted(ctx, data, all[0].Backing, all); why != "" {
+	warnIfDistrusted(out, server.WhyDistrusted(ctx, data, all[0].Backing, all))
+	return nil
+}
+
+func warnIfDistrusted(out *api.VolumeAnswer, why string) {
+	if why != "" {
 		out.Text = append(out.Text, "warning: this replica may not have what the service wrote, because "+why+". Compare it with another node's before you use it")
 	}
-	return nil
 }

@@ -77,6 +77,12 @@ func TestRelease(t *testing.T) {
 	try("released", r, `file=data/f | !kept | !Text > Text | log`)
 	try("changed from outside", r, `Text~warning: this replica*replaced with a copy | file=data/f | log`,
 		stored(journal.State{Whole: true, Stamped: []string{"data"}}))
+	removed := at
+	removed.Removed = true
+	try("changed after its removal", r, `Text~warning: this replica | log`, db(logs), write("logs.back/tree/f", ""),
+		keeps(disks.Kept{Had: map[string]disks.Place{"data": removed}}), func(e *Env) {
+			e.Must(journal.StoreState(disk.OS{}, e.Dir+"/logs.back", journal.State{Cluster: "id", Stamped: []string{"data"}}))
+		})
 	try("image with divergent writes", r, `Text~divergent writes | Next~mount -o loop | log`,
 		write("data.back/tree/"+image.FileName, ""), write("data.back/divergent/1/listing", ""))
 	try("plan", request{Order: Plan, Volume: "data"}, `Text~plain directory $DIR/data; | file=data.back/tree/f`)
