@@ -143,7 +143,7 @@ func (s *Runner) pastStart() bool {
 		return false
 	}
 	for _, p := range s.Spec().Processes {
-		if s.w.Now().Sub(s.openedAt) < p.StartTimeout {
+		if s.w.Now().Sub(s.startedAt()) < p.StartTimeout {
 			return false
 		}
 	}

@@ -36,6 +36,7 @@ func (s *Runner) NoteFull(why string) {
 
 // leadData makes the volumes writable, before anything of the service starts. It waits for a volume server until an order in line would stop the service.
 func (s *Runner) leadData(ctx context.Context, e cluster.Epoch) bool {
+	defer s.excludeRewind()()
 	var steps []state.Step
 	err := s.unlessStopped(ctx, func(wait context.Context) (err error) {
 		steps, err = s.data.Lead(wait, e, func() bool { return s.active.Load() && ctx.Err() == nil })

@@ -45,7 +45,7 @@ func (s *Runner) Tend(now cluster.Instant) {
 	}
 	o := &s.outage
 	change = o.look(now, s.wasReady(), s.health.up && s.health.unhealthy == "") || change
-	if s.serving() && o.why == "" && s.readyAt == 0 && s.pastStart() && now.Sub(s.openedAt) >= provesItself {
+	if s.serving() && o.why == "" && s.readyAt == 0 && s.pastStart() && now.Sub(s.startedAt()) >= provesItself {
 		o.begin(s.notInTime(""), now)
 		change = true
 	}

@@ -11,6 +11,7 @@ import (
 type timeline struct {
 	zero      cluster.Instant // from which the steps are counted
 	openedAt  cluster.Instant // the gate was opened, or the processes were stopped to be started again
+	rewoundAt cluster.Instant // a promotion with a rewind ended; far in the future while it runs
 	claimedAt cluster.Instant // the addresses were taken
 	readyAt   cluster.Instant // the checks succeeded
 	steps     []state.Step    // that the log was not told yet

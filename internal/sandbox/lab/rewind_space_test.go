@@ -105,6 +105,7 @@ func TestTightDiskRewindAfterARewriteOfAllData(t *testing.T) {
 		o.awaitsPause(nodeB)
 		o.types(nodeB, "setsid -f hanode rewind to db good --no-undo --yes > rewound 2>&1")
 		t.Log(o.sees(nodeB, "sleep 1; cat rewound", "was rewound", 3*siteWait))
+		o.tells(nodeB, "cat rewound", 0, "is active on")
 		o.has(o.good)
 		o.tells(nodeA, "hanode explain db", api.ExitDone, "as requested with --no-undo")
 
