@@ -161,3 +161,14 @@ func (s *ServiceSpec) PreparesFor(process string) bool {
 	return len(s.Volumes)+len(s.Disks) > 0 || len(s.Processes) > 0 && s.Processes[0].Name != process ||
 		slices.ContainsFunc(s.Hooks, func(h HookSpec) bool { return h.At == "before-start" })
 }
+
+// FileSystems returns the disks of a service, and what it mounts with the agent Filesystem.
+func (s *ServiceSpec) FileSystems() []DiskSpec {
+	out := slices.Clone(s.Disks)
+	for _, p := range s.ExclusiveAgents() {
+		if fstype := p.Params["fstype"]; p.OCF == "heartbeat:Filesystem" && slices.Contains([]string{"ext3", "ext4", "xfs", "btrfs"}, fstype) {
+			out = append(out, DiskSpec{Name: p.Name, Device: p.Params["device"], Path: p.Params["directory"], Type: fstype})
+		}
+	}
+	return out
+}

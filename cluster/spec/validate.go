@@ -332,7 +332,7 @@ func Gather(s *cluster.Spec, env NodeEnv) Facts {
 			}
 			f.Files[path] = digest
 		}
-		for _, d := range sv.Disks {
+		for _, d := range sv.FileSystems() {
 			if env.DiskUUID != nil {
 				f.Disks[d.Device] = env.DiskUUID(&d)
 			}

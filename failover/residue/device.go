@@ -40,10 +40,14 @@ func findDevice(name string) (*device, error) {
 func newDevice(node string, number uint64) *device {
 	d := &device{Node: node, Number: number}
 	d.Boot, _ = boottime.BootID() // an unknown boot counts as the current one
-	if st := new(unix.Stat_t); unix.Stat(fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(number), unix.Minor(number)), st) == nil {
+	if st := new(unix.Stat_t); unix.Stat(d.sysfsDir(), st) == nil {
 		d.Sysfs = st.Ino
 	}
 	return d
+}
+
+func (d *device) sysfsDir() string {
+	return fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(d.Number), unix.Minor(d.Number))
 }
 
 // numberOf returns the number of the block device behind a mount, or 0.

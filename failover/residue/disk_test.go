@@ -161,3 +161,16 @@ func TestASymbolicLinkIsNoMountPoint(t *testing.T) {
 		t.Errorf("the check returns %v", err)
 	}
 }
+
+func TestAMountThatOnlyAContainerKeepsIsFound(t *testing.T) {
+	b, agent := newDiskBed(t), withAgents("mount")
+	agent.Processes[0].OCF, agent.Processes[0].Params = "heartbeat:Filesystem", map[string]string{"device": b.link, "fstype": "ext4"}
+	b.must(errors.Join(FindHiddenMounts(b.sv), os.Mkdir(b.path, 0o755), unix.Mount(b.link, b.path, "ext4", 0, "")))
+	b.copyMount()
+	b.must(unix.Unmount(b.path, unix.MNT_DETACH))
+	for _, sv := range []*cluster.ServiceSpec{b.sv, agent} {
+		if err := FindHiddenMounts(sv); !errors.Is(err, ErrForeign) {
+			t.Errorf("the probe returns %v", err)
+		}
+	}
+}

@@ -2,6 +2,8 @@ package residue
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/hanode/hanode/cluster"
@@ -39,6 +41,24 @@ func FindAgentMounts(processes ...*cluster.ProcessSpec) error {
 			return err
 		} else if len(found) > 0 && found[0].Type != "gfs2" && found[0].Type != "ocfs2" {
 			return fmt.Errorf("%s is mounted on %s, but %w", p.Params["device"], found[0].Point, ErrForeign)
+		}
+	}
+	return nil
+}
+
+// FindHiddenMounts returns an error if the kernel has one of a service's file systems mounted, even if the mount table does not show it.
+// It reads sysfs, because an exclusive open could make a concurrent mount fail.
+func FindHiddenMounts(sv *cluster.ServiceSpec) error {
+	for _, fs := range sv.FileSystems() {
+		d, err := findDevice(devicePath(fs.Device))
+		if err != nil {
+			continue
+		}
+		dir, _ := os.Readlink(d.sysfsDir())
+		for _, driver := range []string{"ext4", "xfs", "btrfs/*/devices"} {
+			if found, _ := filepath.Glob("/sys/fs/" + driver + "/" + filepath.Base(dir)); dir != "" && len(found) > 0 {
+				return fmt.Errorf("%s %w, but %w", fs.Device, errInUse, ErrForeign)
+			}
 		}
 	}
 	return nil

@@ -52,7 +52,7 @@ func CheckType(d *cluster.DiskSpec) *TypeError {
 
 // UUID returns the UUID of a disk's file system, or "" if the device cannot be read or has another type.
 func UUID(d *cluster.DiskSpec) string {
-	head := awaitHead(d.Device)
+	head := awaitHead(devicePath(d.Device))
 	if head == nil || !slices.Contains(mountableAs(head), d.Type) {
 		return ""
 	}

@@ -70,7 +70,7 @@ func (b *Checker) probeShared(ctx context.Context, service string) error {
 	if err := residue.FindActive(ctx, sv, ocf.Unambiguous(sv.Name, sv.PersistentProcesses()), b.agentGroup); errors.Is(err, residue.ErrForeign) {
 		return err
 	}
-	return nil
+	return residue.FindHiddenMounts(sv)
 }
 
 // AwaitOthers has the other reachable nodes of a service probe its disks and lasting OCF resources, and waits while one of them is active

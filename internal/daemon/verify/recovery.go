@@ -97,10 +97,10 @@ var recoveryChecks = []Check{
 	{"fence.shared-disk", "Each node can use the shared disks", "check the storage network and the multipath configuration", Advisory,
 		eachDeployment.where("with a shared disk", func(s *Subject) bool { return len(s.Service.Disks) > 0 }), fromApply(fail, Disks)},
 	{"fence.same-disk", "Each shared disk has the same file system as on the active node", "name the device by its link in /dev/disk/by-uuid or by-id", Blocking,
-		eachDeployment.where("with a shared disk", func(s *Subject) bool { return len(s.Service.Disks) > 0 }), func(s *Subject) Result {
+		eachDeployment.where("with a shared disk", func(s *Subject) bool { return len(s.Service.FileSystems()) > 0 }), func(s *Subject) Result {
 			active := s.active()
 			here, there := need(s, s.Here.Setup).Disks, need(s, active.Here.Setup).Disks
-			return each(s, s.Service.Disks, func(d *cluster.DiskSpec) Result {
+			return each(s, s.Service.FileSystems(), func(d *cluster.DiskSpec) Result {
 				own, other := here[d.Device], there[d.Device]
 				if own == "" || other == "" {
 					return skip("the UUID of %s could not be read on both nodes", d.Device)
