@@ -31,6 +31,9 @@ func lossWithCache(k *api.SiteCopy, cache time.Duration, asked, now time.Time, s
 	r := api.Risk{Unknown: true, Bytes: k.LagBytes, Operations: k.LagOps, AgeMs: api.NotKnown,
 		Text: fmt.Sprintf("the replication lag of %s is unknown, so any write made at %s may be missing", k.Node, k.From)}
 	if k.AgeMs < 0 {
+		if k.Why != "" { // a held replica may have other data altogether
+			r.Text += " (" + k.Why + ")"
+		}
 		return r
 	}
 	const unit = 100 * time.Millisecond

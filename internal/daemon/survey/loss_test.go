@@ -1,6 +1,7 @@
 package survey
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -79,4 +80,11 @@ func TestSparesCombineTheReportsOfBothEnds(t *testing.T) {
 	expect(t, show(v.UsableSpares(s)), "Node:x State:behind LagOps:4", "!Node:y")
 	expect(t, show(v.UsableAt("lyon", "db")), "Node:x", "!Node:y", "!Node:a")
 	expect(t, show(v.Best(s, nil)), "nil")
+}
+
+func TestAnUnknownLagNamesItsCause(t *testing.T) {
+	held := api.SiteCopy{AgeMs: api.NotKnown, Why: "its data is unrelated"}
+	if r := PossibleLoss(&held, time.Now(), time.Now(), SiteClock{}); !strings.Contains(r.Text, held.Why) {
+		t.Errorf("the risk is %q", r.Text)
+	}
 }
