@@ -25,7 +25,10 @@ func (s *slowReplica) Status(context.Context) (server.Status, error) {
 	return server.Status{Remotes: []cluster.Copy{{Member: 9, Connected: true, Pos: cluster.Position{Seq: seq}, LagBytes: int64(s.last - seq)}}}, nil
 }
 
-func (s *slowReplica) Order(ctx context.Context, _ server.Order) (json.RawMessage, error) {
+func (s *slowReplica) Order(ctx context.Context, o server.Order) (json.RawMessage, error) {
+	if o.What == server.OrderSync {
+		return nil, nil
+	}
 	var done <-chan time.Time
 	if s.stallsAt >= s.last {
 		done = time.After(time.Duration(s.last) * time.Second)
@@ -116,4 +119,16 @@ func TestAnAbandonedHandoverEndsTheDrain(t *testing.T) {
 		r.equal("rest of the drain", timed(func() { r.must(<-drained) }), progressEvery)
 		r.equal("bytes left", fmt.Sprint(r.v.HandOverLeft()), "0 false")
 	})
+}
+
+func TestAShutdownWaitsWhileTheRemoteReplicaAdvances(t *testing.T) {
+	for stallsAt, want := range map[uint64]time.Duration{10: 13 * time.Second, 600: 30 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			v := New(Config{World: World{Member: new(drainReports)}, Spec: func() *cluster.ServiceSpec { return new(cluster.ServiceSpec) }})
+			began := time.Now()
+			if err := v.syncWith(t.Context(), &slowReplica{began: began, last: 600, stallsAt: stallsAt}); err != nil || time.Since(began) != want {
+				t.Errorf("ended after %v with %v, want %v", time.Since(began), err, want)
+			}
+		})
+	}
 }

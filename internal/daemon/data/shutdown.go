@@ -10,7 +10,7 @@ import (
 	"github.com/hanode/hanode/replication/server"
 )
 
-// remoteAtShutdown bounds how long a shutdown waits for the other site. The writes are durable here by then.
+// remoteAtShutdown is how long a shutdown waits for a remote replica that makes no progress. The writes are durable here by then.
 const remoteAtShutdown = 3 * time.Second
 
 // Sync makes the writes of a drained service durable on the replicas in sync, and sends them to the other site.
@@ -24,11 +24,15 @@ func (v *Copy) Sync(ctx context.Context) error {
 	case srv == nil:
 		return errors.New("the volume server is not running")
 	}
+	return v.syncWith(ctx, srv)
+}
+
+func (v *Copy) syncWith(ctx context.Context, srv volumeServer) error {
 	ctx, cancel := context.WithTimeout(ctx, service.DrainWait)
 	defer cancel()
 	if _, err := srv.Order(ctx, server.Order{What: server.OrderSync}); err != nil {
 		return fmt.Errorf("cannot sync the volumes: %w", err)
 	}
-	v.awaitRemotesFor(ctx, srv, remoteAtShutdown)
+	v.awaitRemotes(ctx, srv, remoteAtShutdown, func(int64) bool { return true })
 	return nil
 }
