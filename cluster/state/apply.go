@@ -206,6 +206,7 @@ func (s *State) memberAdd(index uint64, c *Command) Outcome {
 	s.Members = append(s.Members, m)
 	s.refreshVoters()
 	s.refreshEligible()
+	s.followReplacement(&m)
 	s.event(index, c, "member-added", m.Name, "info", fmt.Sprintf("%s %s joined", m.Role, m.Name))
 	return Outcome{Member: m.No}
 }

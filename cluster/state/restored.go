@@ -120,15 +120,18 @@ func (v *Service) AwaitsFirstStart() bool {
 	return inTerm >= forkEpochs && v.Lock.Holder.Node == 0 && v.Files > 1
 }
 
-// followReplacement lets a restored service start from the member that has replaced its first node. That member has never
-// opened a replica, so it waits for the files too.
-func (s *State) followReplacement(v *Service) {
-	first := v.Lock.InSync.List()
-	if s.FeatureLevel < cluster.LevelEvidence || !v.AwaitsFirstStart() || len(first) != 1 {
+// followReplacement lets restored services start from a member that has just replaced their first node. That member has never
+// opened a replica, so it waits for the files too. After a recovery, which sets Forced, the in-sync node has real data instead.
+func (s *State) followReplacement(added *Member) {
+	if s.FeatureLevel < cluster.LevelEvidence || added.Role != cluster.RoleNode {
 		return
 	}
-	if m := s.MemberByName(s.MemberName(first[0])); m != nil && m.No != first[0] && m.Role == cluster.RoleNode {
-		s.withData(v, &cluster.ServiceSpec{Nodes: []string{m.Name}})
+	for i := range s.Services {
+		v := &s.Services[i]
+		restored := v.AwaitsFirstStart() && v.Lock.Forced == 0 && !v.Lock.Ticket.Elsewhere()
+		if first := v.Lock.InSync.List(); restored && len(first) == 1 && first[0] != added.No && s.MemberName(first[0]) == added.Name {
+			s.withData(v, &cluster.ServiceSpec{Nodes: []string{added.Name}})
+		}
 	}
 }
 

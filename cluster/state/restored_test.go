@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/ticket"
 )
 
 func TestARestoreDerivesWhatApplyDerives(t *testing.T) {
@@ -47,5 +48,32 @@ func TestAMoveBetweenSitesIsNotARestore(t *testing.T) {
 	}
 	if v.Lock.Epoch += forkEpochs; !v.AwaitsFirstStart() {
 		t.Error("its restore is not recognized")
+	}
+}
+
+func TestOnlyANewMemberOfARestoredClusterTakesThePlaceOfTheFirstNode(t *testing.T) {
+	for _, history := range []string{"restored", "recovered", "replaced before the upgrade", "owned by the other site"} {
+		s := new(State)
+		must(t, s, &Command{Init: &Init{ClusterID: "id", Level: FeatureLevel, Restored: withVolume(t, func(*cluster.ServiceSpec) {}).Restore()}})
+		must(t, s, &Command{MemberAdd: &MemberAdd{Member: Member{ID: id(1), Name: "a", Role: cluster.RoleNode}}})
+		add := func(n byte, name, replace string) {
+			must(t, s, &Command{TokenCreate: &Token{Hash: []byte{n}, Role: cluster.RoleNode, Until: 1 << 60, Replace: replace}})
+			must(t, s, &Command{MemberAdd: &MemberAdd{TokenHash: []byte{n}, Member: Member{ID: cluster.NodeID{n, n}, Name: name, Role: cluster.RoleNode}}})
+		}
+		switch history {
+		case "recovered":
+			must(t, s, &Command{Fork: &Fork{ClusterID: "next", Keep: id(1)}})
+		case "replaced before the upgrade":
+			s.FeatureLevel = cluster.LevelEvidence - 1
+		case "owned by the other site":
+			s.Services[0].Lock.Ticket.Phase = ticket.Released
+		}
+		add(2, "b", "")
+		add(3, "a", "a")
+		s.FeatureLevel = FeatureLevel
+		add(4, "c", "")
+		if got := s.Services[0].Lock.InSync; got.Has(3) != (history == "restored") {
+			t.Errorf("%s: members %v are in sync", history, got.List())
+		}
 	}
 }

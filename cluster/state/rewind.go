@@ -127,17 +127,22 @@ func (s *State) RewindRefusal(v *Service) (why, do string) {
 }
 
 // whyRewindBlocks refuses a spec that changes the volumes or the archive of a service that is being rewound (R9). Without its volumes,
-// no promotion would ever report a result. Without its archive, the rewind could not be undone.
+// no promotion would ever report a result. Without its archive, the rewind could not be undone, or not be finished if it is in place.
 func (s *State) whyRewindBlocks(next *cluster.Spec) string {
 	same := func(a, b cluster.VolumeSpec) bool { return a.Name == b.Name && a.Backing == b.Backing }
 	for i := range s.Services {
 		v := &s.Services[i]
-		if !v.Rewind.Running() {
+		was, is := s.compiled.Service(v.Name), next.Service(v.Name)
+		if was == nil || is == nil || !v.Rewind.Running() && !v.Rewind.Pending().InPlace {
 			continue
 		}
-		was, is := s.compiled.Service(v.Name), next.Service(v.Name)
-		if was != nil && is != nil && (!slices.EqualFunc(was.Volumes, is.Volumes, same) || was.RewindDir() != is.RewindDir()) {
-			return v.Name + " is being rewound, so its volumes and its archive cannot be changed; wait until the rewind has finished"
+		dropsNode := s.FeatureLevel >= cluster.LevelEvidence && slices.ContainsFunc(was.ArchiveNodes(), func(n string) bool { return !is.ArchivesOn(n) })
+		if dropsNode || !slices.EqualFunc(was.Volumes, is.Volumes, same) || was.RewindDir() != is.RewindDir() {
+			why := v.Name + " is being rewound, so its volumes and its archive cannot be changed; wait until the rewind has finished"
+			if v.Rewind.Failed() {
+				why += ". If every archive with the restore point is lost, remove the service (hanode apply --remove) and restore a backup"
+			}
+			return why
 		}
 	}
 	return ""

@@ -130,3 +130,34 @@ func TestTheDecisionOfARewindWithoutUndoNamesItsLoss(t *testing.T) {
 		t.Errorf("data lost: %s", s.Decisions[0].Lost)
 	}
 }
+
+func TestAFailedRewindInPlaceKeepsItsArchives(t *testing.T) {
+	for _, x := range []struct {
+		level                    uint64
+		inPlace, failed, refused bool
+		next                     *cluster.RewindSpec
+	}{
+		{6, true, true, true, nil},
+		{6, true, true, true, &cluster.RewindSpec{Dir: "/other"}},
+		{6, true, true, true, &cluster.RewindSpec{Nodes: []string{"b"}}},
+		{6, true, true, false, &cluster.RewindSpec{MinFree: 1}},
+		{6, false, true, false, nil},
+		{6, false, false, true, &cluster.RewindSpec{Nodes: []string{"b"}}},
+		{5, false, false, false, &cluster.RewindSpec{Nodes: []string{"b"}}},
+	} {
+		s, request := withVolume(t, func(v *cluster.ServiceSpec) { v.Rewind = &cluster.RewindSpec{} }), rewindRequest(1, 1, 1)
+		s.FeatureLevel, request.Rewind.Request.NoUndo, request.Rewind.Request.InPlace = x.level, x.inPlace, x.inPlace
+		must(t, s, request)
+		if grantWeb(t, s, 1); x.failed {
+			must(t, s, rewindResult(2, 2, cluster.RewindFailed))
+		}
+		next := cluster.Spec{Services: []cluster.ServiceSpec{*s.Compiled().Service("web")}}
+		next.Services[0].Rewind = x.next
+		compiled, _ := next.Encode()
+		if o := apply(t, s, &Command{SpecApply: &SpecApply{Base: s.Spec.N, Compiled: compiled}}); (o.Err() != nil) != x.refused {
+			t.Errorf("%+v: %+v", x, o)
+		}
+		compiled, _ = new(cluster.Spec).Encode()
+		must(t, s, &Command{SpecApply: &SpecApply{Base: s.Spec.N, Compiled: compiled, Remove: []string{"web"}}})
+	}
+}

@@ -183,7 +183,6 @@ func (s *State) refreshEligible() {
 		if spec.HasData() && (!v.Lock.Data || v.Lock.InSync == 0) && !v.Lock.Ticket.Elsewhere() {
 			s.withData(v, spec)
 		}
-		s.followReplacement(v)
 		v.Lock.Data = spec.HasData()
 		s.countFiles(v)
 		s.requireFence(v, spec)

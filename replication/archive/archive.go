@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"encoding/json"
@@ -35,8 +36,8 @@ type Config struct {
 	Log     *slog.Logger
 	// RepairWait is how long a read of a damaged block waits for Repair before it fails.
 	RepairWait time.Duration
-	// Rewinding reports whether the replica has a staging directory. It has to work without the feed, as after a reboot.
-	Rewinding func() bool
+	// Staging examines the replica for a rewind. It has to work without the feed, as after a reboot.
+	Staging func() delta.Staging
 
 	// Tests set these.
 	now        func() time.Time
@@ -162,13 +163,30 @@ func hasLayout(dir string) bool {
 	found := 0
 	for _, e := range entries {
 		switch name := e.Name(); {
-		case name == metaName && !e.IsDir(), (name == dataName || name == deltasName) && e.IsDir():
+		case name == metaName && e.Type().IsRegular(), (name == dataName || name == deltasName) && e.IsDir():
 			found++
 		case !slices.Contains([]string{markerName, damagedName, incomingName, "lost+found"}, name):
 			return false
 		}
 	}
-	return found == 3
+	return found == 3 && containsState(filepath.Join(dir, metaName))
+}
+
+// containsState reports whether a file has the saved state of an archive. It does not use bbolt, because a recorder may hold the lock.
+func containsState(path string) bool {
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	buf := make([]byte, 1<<20)
+	for off, n := 0, 0; err == nil; off += len(buf) - delta.BlockSize {
+		n, err = f.ReadAt(buf, int64(off))
+		if bytes.Contains(buf[:n], []byte(`,"NextContent":`)) && bytes.Contains(buf[:n], []byte(`,"MirrorBytes":`)) {
+			return true
+		}
+	}
+	return false
 }
 
 // CheckDir reports whether a directory can hold the archive of a service: it does not exist, is empty, or holds that archive already.
@@ -245,11 +263,14 @@ func (a *Archive) hasMarker() bool {
 	return string(text) == marker(a.cfg.Service)
 }
 
-// claim creates the directory and its marker, or repairs them. CheckDir must have accepted the directory.
+// claim creates the directory and its marker, or repairs them. It refuses a directory that holds anything else.
 func (a *Archive) claim() error {
 	dir, service := a.cfg.Dir, a.cfg.Service
 	if a.hasMarker() {
 		return nil
+	}
+	if _, err := CheckDir(dir, service); err != nil {
+		return err
 	}
 	if err := errors.Join(os.MkdirAll(dir, 0o700), os.Chmod(dir, 0o700)); err != nil {
 		return err
@@ -274,13 +295,16 @@ func Open(cfg Config) (*Archive, error) {
 		began := time.Now()
 		cfg.now, cfg.uptime = time.Now, func() time.Duration { return time.Since(began) }
 	}
+	if cfg.Staging == nil {
+		cfg.Staging = func() delta.Staging { return delta.Staging{} }
+	}
 	if cfg.space == nil {
 		cfg.space = func() (int64, int64, error) { return Space(cfg.Dir) }
 	}
 	cfg.Log, cfg.flushBytes = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), cmp.Or(cfg.flushBytes, flushBytes)
 	a := &Archive{cfg: cfg, snapshots: map[*Snapshot]bool{}, counted: cfg.uptime()}
 	a.board.init(cfg)
-	a.space.enough = a.counted
+	a.space.enough, a.space.unstaged = a.counted, a.counted
 	a.damage.log, a.damage.blocks = cfg.Log, map[summedBlock]bool{}
 	exists, err := CheckDir(cfg.Dir, cfg.Service)
 	if exists && !a.hasMarker() {
@@ -435,6 +459,9 @@ func (a *Archive) load() error {
 
 // reset deletes the mirror and all restore points. mu is held.
 func (a *Archive) reset(why string) error {
+	if err := a.claim(); err != nil {
+		return err
+	}
 	a.cfg.Log.Warn("deleting the archive", "why", why)
 	a.closeSnapshots(errors.New("the archive was deleted because "+why), func(*Snapshot) bool { return true })
 	return a.replace(a.deleteContent)

@@ -136,6 +136,20 @@ func (a *Archive) mayReplace(o *Offer, at time.Time) error {
 	return nil
 }
 
+// checkKeepsSource refuses a copy without the exact position that a patch refers to (R10). An Offer shows only ranges. mu is held.
+func (a *Archive) checkKeepsSource(copied delta.Timeline) error {
+	staging, has := a.cfg.Staging(), map[cluster.Position]bool{}
+	for _, p := range copied {
+		has[p.Pos] = true
+	}
+	for _, p := range a.points {
+		if staging.Needs(p) && !has[p.Pos] {
+			return fmt.Errorf("a copy of its archive would lose the restore point %s, which an unfinished rewind may need", delta.FormatPosition(p.Pos))
+		}
+	}
+	return nil
+}
+
 // withOffer calls use with mu held if the peer's archive may replace this one.
 func (a *Archive) withOffer(p Peer, use func(*Offer) error) error {
 	got, err := p.Fetch(Fetch{})
@@ -161,7 +175,7 @@ var errCopyOutdated = errors.New("a bookmark was set during the transfer, so the
 
 // copyFrom replaces the archive with a peer's. It deletes nothing before the copy is complete and verified.
 func (a *Archive) copyFrom(ctx context.Context, p Peer) error {
-	if err := a.withOffer(p, func(o *Offer) error { return a.checkCopySpace(o.Bytes) }); err != nil {
+	if err := a.withOffer(p, func(o *Offer) error { return errors.Join(a.claim(), a.checkCopySpace(o.Bytes)) }); err != nil {
 		return err
 	}
 	began := a.cfg.now()
@@ -196,13 +210,16 @@ func (a *Archive) copyFrom(ctx context.Context, p Peer) error {
 		if err := a.mayReplace(&begun.Offer, began); err != nil { // the peer has that point by now
 			return errCopyOutdated
 		}
+		if err := errors.Join(a.claim(), a.checkKeepsSource(incoming.points)); err != nil {
+			return err
+		}
 		was := a.st
 		err := a.replace(func() error {
 			if err := os.Rename(incoming.path(metaName), a.path(verifiedName)); err != nil {
 				return err
 			}
 			swapping = true
-			return errors.Join(a.claim(), a.finishSwap())
+			return a.finishSwap()
 		})
 		if err != nil {
 			return err

@@ -338,3 +338,32 @@ func TestAMissingMetaDeletesNothingBeforeTheRepair(t *testing.T) {
 		t.Errorf("%d restore points are unreadable, want %d", p.unreadable(), lost)
 	}
 }
+
+func TestAForeignDirectoryIsNeverClaimed(t *testing.T) {
+	p, dir := pairThatNeedsACopy(t), t.TempDir()
+	p.must(errors.Join(os.Mkdir(dir+"/data", 0o700), os.Mkdir(dir+"/deltas", 0o700), os.WriteFile(dir+"/meta", []byte("notes"), 0o600)))
+	p.must(Delete(dir, "db"))
+	if _, err := CheckDir(dir, "db"); err == nil {
+		t.Error("a directory with the same names was accepted or deleted")
+	}
+	p.must(os.WriteFile(p.a.path(markerName), []byte(marker("web")), 0o600))
+	if p.repair() == nil || p.a.reset("test") == nil || p.a.hasMarker() {
+		t.Error("the archive of another service was taken over")
+	}
+}
+
+func TestACopyKeepsTheSourceOfAPatch(t *testing.T) {
+	p := pairThatNeedsACopy(t)
+	p.write(p.live, 0, 10)
+	p.must(p.follow())
+	source := p.pos()
+	p.wantPoint(delta.AtPosition(source)).Close() // the other archive has no point within this second
+	p.write(p.live, 0, 10)
+	p.overwrite(p.live, 1)
+	p.sync()
+	p.a.cfg.Staging = func() delta.Staging { return delta.Staging{Present: true, Source: &source} }
+	p.repair()
+	p.wantPoint(delta.AtPosition(source)).Close()
+	source = p.points[len(p.points)-1].Pos // both have this one
+	p.must(p.repair())
+}

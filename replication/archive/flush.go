@@ -137,6 +137,25 @@ func (a *Archive) commit() error {
 	return err
 }
 
+// saveMirrorPoint stores the restore point that the mirror shows, without the pending changes. It is stored without its seconds,
+// which are recorded again after a crash. The next commit replaces it. mu is held.
+func (a *Archive) saveMirrorPoint() error {
+	return a.mirror.update(func(tx *bolt.Tx) error {
+		t, points := table{tx.Bucket(bucketPoints)}, batch{}
+		for i := a.savedPoints; i < len(a.points); i++ {
+			p, key := a.points[i], number(a.firstPoint+uint64(i))
+			if t.Get(key) != nil {
+				continue
+			} else if p.Pos != a.savedPos {
+				break
+			}
+			p.MarkedAt, p.Until = p.Found().Time.UnixNano(), p.From-1
+			points.addJSON(key, &p)
+		}
+		return points.store(t)
+	})
+}
+
 // rollBack undoes the writes to the mirror of a flush that was not committed.
 func (a *Archive) rollBack() error {
 	no := a.st.NextFile

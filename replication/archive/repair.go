@@ -108,7 +108,9 @@ func (a *Archive) fetchBlocks(p Peer, wanted []summedBlock) error {
 		got, err := p.Fetch(q)
 		if err == nil {
 			a.mu.Lock()
-			_, err = a.heal(part, got.Data)
+			if err = a.claim(); err == nil { // heal would recreate a deleted directory without its marker
+				_, err = a.heal(part, got.Data)
+			}
 			a.mu.Unlock()
 		}
 		if err != nil {
@@ -153,7 +155,7 @@ func (a *Archive) heal(damaged []summedBlock, data []byte) (int, error) {
 // readAgainst reads the latest blocks for a comparison with the replica's, which repair them if they can. mu is held.
 func (a *Archive) readAgainst(first delta.Block, buf, replica []byte) error {
 	err := a.pending.Read(first, buf)
-	for errors.Is(err, errDamaged) {
+	for errors.Is(err, errDamaged) && a.claim() == nil {
 		if n, _ := a.heal(a.damage.list(), replica); n == 0 {
 			break
 		}

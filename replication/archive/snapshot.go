@@ -84,11 +84,17 @@ func (a *Archive) WaitFor(ctx context.Context, pos cluster.Position) error {
 	}
 	a.board.summarized = -pollIdle
 	defer a.publish()
-	saved := i < a.savedPoints || pos == a.savedPos
-	if err := a.flush(); !saved || !errors.As(err, new(pause)) {
+	saved := i < a.savedPoints
+	switch err := a.flush(); {
+	case !errors.As(err, new(pause)):
+		return err
+	case saved: // only later writes did not fit
+		return nil
+	case pos == a.savedPos && a.damage.frozen() == nil:
+		return a.saveMirrorPoint()
+	default:
 		return err
 	}
-	return nil // only later writes did not fit
 }
 
 func (a *Archive) newSnapshot(f delta.Found) *Snapshot {

@@ -31,6 +31,7 @@ type space struct {
 	enough   time.Duration // uptime at which minFree was last free
 	warning  string        // see Status.Tight
 	expiring uint64
+	unstaged time.Duration // uptime at which the replica last had no staging directory
 	settled  time.Duration // uptime by which the file system reports the space of the last patch as free
 
 	// These are used without the archive's mu.
@@ -153,7 +154,12 @@ func (a *Archive) retention(need int64) delta.Retention {
 	r := delta.Retention{Files: a.files, History: a.historyBytes, Mirror: a.st.MirrorBytes, Now: a.st.Running, Keep: limits.Keep,
 		Point: delta.NoFile, Open: delta.NoFile, MaxSize: sp.maxSize, DefaultSize: limits.MaxSize == 0, Pressure: a.st.Pressure,
 		Free: sp.free, MinFree: sp.minFree, Need: need, LowFor: a.counted - sp.enough, Shared: limits.Shared, Writing: sp.writing(a.counted)}
-	if r.Rewinding = a.cfg.Rewinding != nil && a.cfg.Rewinding(); r.Rewinding {
+	staging := a.cfg.Staging()
+	if r.Source = staging.OldestFile(a.timeline()); !staging.Present {
+		sp.unstaged = a.counted
+	}
+	idle := a.counted - max(sp.unstaged, time.Duration(sp.idleFrom.Load()))
+	if r.Rewinding = staging.Present && idle < delta.Stalled; r.Rewinding {
 		sp.settled, a.st.RetryUntil = a.counted+settleTime, r.Now+delta.Recent
 	}
 	r.Rewound = r.Now < a.st.RetryUntil
@@ -192,6 +198,8 @@ func (a *Archive) keptFor(r *delta.Retention, v delta.Verdict) string {
 		return "; that limit applies again an hour after the last rewind"
 	case delta.ForRewind:
 		return "; all restore points are kept until the rewind has finished"
+	case delta.ForSource:
+		return "; the oldest restore point is kept until the replica is readable and has no unfinished rewind"
 	case delta.ForGrace:
 		return "; the oldest restore points are deleted if this lasts for a minute"
 	}
@@ -220,7 +228,7 @@ func (a *Archive) forecast() {
 	limit, kept := min(r.MaxSize, available), r.Decide()
 	switch sp.warning = a.cfg.Limits.Outgrown(r.Mirror, available); {
 	case len(r.Files) == 0 || r.Keep == 0:
-	case r.Free < r.MinFree && kept.Missing > 0 && !r.Rewinding:
+	case r.Free < r.MinFree && kept.Missing > 0 && !r.Rewinding && kept.Kept != delta.ForSource:
 		sp.warning = fmt.Sprintf("less than min_free (%s) is free. Below %s, bookmarks and all other protected restore points are deleted, "+
 			"so restore what you need now", human.Bytes(r.MinFree), human.Bytes(r.MinFree/2))
 	case r.History > r.MaxSize:

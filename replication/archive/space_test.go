@@ -180,7 +180,7 @@ func TestARewindKeepsItsUndoAndEarlierPoints(t *testing.T) {
 	w.do(*replication.BookmarkOf(undo.Bookmark, w.now.UnixNano()))
 	w.overwrite(id, 1)
 	staged := true
-	w.cfg.Rewinding, w.cfg.Limits = func() bool { return staged }, Limits{Keep: 24 * time.Hour, MaxSize: 50_000, MinFree: 600_000, Shared: true}
+	w.cfg.Staging, w.cfg.Limits = func() delta.Staging { return delta.Staging{Present: staged} }, Limits{Keep: 24 * time.Hour, MaxSize: 50_000, MinFree: 600_000, Shared: true}
 	w.whileClosed(func() {})
 	after := func(d time.Duration, free int64, kept ...delta.When) {
 		t.Helper()
@@ -192,6 +192,10 @@ func TestARewindKeepsItsUndoAndEarlierPoints(t *testing.T) {
 		}
 	}
 	after(delta.Grace, 0, earlier, undo) // the patch has filled the disk
+	w.tick(delta.Stalled)
+	w.write(id, 0, 1) // a long rewind is not a stalled one
+	(&session{a: w.a, feed: w.feed}).call(feedRequest{Kind: feedHello})
+	after(delta.Grace, 0, earlier, undo)
 	staged = false
 	after(time.Second, 0, earlier, undo) // the file system has not reported its space yet
 	after(time.Minute, 1<<30, earlier, undo)
@@ -213,4 +217,51 @@ func TestARecordedBookmarkSurvivesACrash(t *testing.T) {
 	w.must(errors.Join(w.follow(), w.a.mirror.close()))
 	w.open()
 	w.wantPoint(delta.When{Bookmark: "good"})
+}
+
+func TestAStalledRewindKeepsOnlyWhatItsPatchNeeds(t *testing.T) {
+	for name, want := range map[string][2]bool{"complete patch": {}, "in place": {false, true}, "unreadable": {true, true}} {
+		for _, limits := range []Limits{{Keep: time.Minute, MinFree: 1}, {Keep: time.Hour, MinFree: 1_000_000, Shared: true}} {
+			w, id := withFile(t)
+			earlier := delta.At(w.overwrite(id, 2))
+			source := w.pos()
+			w.overwrite(id, 3)
+			w.a.cfg.Staging = func() delta.Staging {
+				return map[string]delta.Staging{"complete patch": {Present: true}, "in place": {Present: true, Source: &source}, "unreadable": {Err: unix.EIO}}[name]
+			}
+			w.a.SetLimits(limits)
+			w.free = 1
+			for range 3 {
+				w.tick(delta.Stalled)
+				w.a.maintain()
+			}
+			for i, when := range []delta.When{earlier, delta.AtPosition(source)} {
+				if s, err := w.snapshot(when); (err == nil) != want[i] {
+					t.Errorf("%s, %+v: point %d: %v", name, limits, i, err)
+				} else if err == nil {
+					w.verify(s)
+				}
+			}
+		}
+	}
+}
+
+func TestAnAwaitedPointSurvivesACrashDuringAPause(t *testing.T) {
+	for _, idle := range []time.Duration{0, 2 * time.Second} {
+		w, id := withFile(t)
+		w.overwrite(id, 1)
+		good := delta.AtPosition(w.pos())
+		if w.tick(idle); idle == 0 { // only its selection makes it a restore point
+			w.wantPoint(good).Close()
+		}
+		w.write(id, 0, 10)
+		w.must(w.follow())
+		w.free = 0
+		w.must(errors.Join(w.a.WaitFor(w.Context(), *good.Pos), w.a.mirror.close()))
+		w.free = 1 << 40
+		w.open()
+		w.must(w.follow())
+		w.wantPoint(good)
+		w.wantPoint(delta.At(w.now.Unix()))
+	}
 }

@@ -57,6 +57,7 @@ func newWorld(t *testing.T, seed uint64, dir string) *world {
 	w := &world{T: t, rnd: rand.New(rand.NewPCG(seed, 24)), first: 1, lastID: 1, states: map[cluster.Position]string{}, now: time.Now().Truncate(time.Second), free: 1 << 40}
 	w.cfg = Config{Dir: dir, Service: "db", Boot: "0", Limits: Limits{Keep: 1000 * time.Hour, MinFree: 1 << 20, ReadRate: 1 << 50},
 		now: func() time.Time { return w.now }, uptime: func() time.Duration { return w.uptime }, space: func() (int64, int64, error) { return w.free, 1 << 41, nil }}
+	w.cfg.Staging = func() delta.Staging { return delta.Staging{} }
 	w.newTree()
 	w.turn()
 	w.do(replication.Op{Kind: replication.SetAttr, ID: replication.RootID, Valid: replication.ValidMtime, Off: w.now.UnixNano()})

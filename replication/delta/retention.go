@@ -4,6 +4,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/hanode/hanode/cluster"
 )
 
 // File describes a delta file. Files can be deleted only from the oldest on.
@@ -23,9 +25,38 @@ const (
 	Recent = time.Hour
 	// Grace is how long another program may fill the disk before that costs restore points.
 	Grace = time.Minute
+	// Stalled is how long a rewind may write nothing before the limits apply again.
+	Stalled = 10 * time.Minute
 	// calm is how long the write rate has to stay lower to end a Pressure.
 	calm = 15 * time.Minute
 )
+
+// Staging is what the disk of a replica shows of a rewind.
+type Staging struct {
+	Present bool              // there is a staging directory
+	Source  *cluster.Position // the restore point from which its patch is applied, if that is in place
+	Err     error             // why the replica or the patch cannot be read
+}
+
+// NeedsArchive reports whether the rewind may be impossible to finish without the archive (R10).
+func (s Staging) NeedsArchive() bool { return s.Source != nil || s.Err != nil }
+
+// Needs is NeedsArchive for one restore point.
+func (s Staging) Needs(p Point) bool { return s.Err != nil || s.Source != nil && *s.Source == p.Pos }
+
+// OldestFile returns the oldest file that must not be deleted. An archive that lists no point may only be damaged, and keeps all.
+func (s Staging) OldestFile(t Timeline) uint64 {
+	if !s.NeedsArchive() {
+		return NoFile
+	}
+	if len(t) == 0 {
+		return 0
+	}
+	if i := slices.IndexFunc(t, s.Needs); i >= 0 {
+		return t[i].File
+	}
+	return NoFile
+}
 
 // Retention is everything that decides which restore points an archive deletes.
 type Retention struct {
@@ -34,6 +65,7 @@ type Retention struct {
 	Now, Keep       time.Duration
 
 	Point, Bookmark, Open uint64 // the oldest file that a restore point, a bookmark and an open snapshot need
+	Source                uint64 // see Staging.OldestFile
 
 	MaxSize     int64
 	DefaultSize bool // the operator has not chosen MaxSize
@@ -45,8 +77,8 @@ type Retention struct {
 	Writing       bool          // the service has written during that time
 
 	Pressure  Pressure
-	Rewinding bool // the replica has a staging directory
-	Rewound   bool // it had one within Recent, so the operator may yet choose an earlier point
+	Rewinding bool // the replica has a staging directory, and the rewind has not stalled
+	Rewound   bool // that was so within Recent, so the operator may yet choose an earlier point
 }
 
 // Pressure is a period of running time that began with a pause for a mass change, and in which the disk has held little more
@@ -80,6 +112,7 @@ const (
 	ForGrace
 	ForRewind
 	ForRetry
+	ForSource
 )
 
 // Verdict is what an archive does about its disk space.
@@ -146,10 +179,13 @@ func (r Retention) Decide() (v Verdict) {
 		all += r.Mirror
 	}
 	if lasting && r.Free < reserve && r.Free+all >= reserve {
-		for len(r.Files) > 0 && r.Free < reserve {
+		for len(r.Files) > 0 && r.Free < reserve && r.Files[0].No < r.Source {
 			r.drop(&v)
+			v.Early = BelowMinFree
 		}
-		v.DropMirror, v.Early, v.Kept = r.Shared && r.Free < reserve, BelowMinFree, 0
+		if r.Source == NoFile {
+			v.DropMirror, v.Early, v.Kept = r.Shared && r.Free < reserve, BelowMinFree, 0
+		}
 		v.Missing = max(r.MinFree+r.Need-r.Free, 0)
 	}
 	return v
@@ -163,6 +199,8 @@ func (r *Retention) drop(v *Verdict) {
 // pinned returns what the operator has done to keep the oldest file.
 func (r *Retention) pinned(due bool) Cause {
 	switch no := r.Files[0].No; {
+	case no >= r.Source:
+		return ForSource
 	case no >= r.Bookmark && !due:
 		return ForBookmark
 	case no >= r.Open:

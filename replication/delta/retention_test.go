@@ -39,7 +39,7 @@ func TestRetention(t *testing.T) {
 		"the mirror goes last": {func(r *R) { history(r, 1, 300, time.Hour); r.Free, r.Shared, r.Writing = 0, true, true },
 			Verdict{Delete: 10, DropMirror: true, Early: BelowMinFree, Missing: 90}},
 	} {
-		r := R{Now: 100 * time.Hour, Keep: 24 * time.Hour, Point: 1, Bookmark: NoFile, Open: NoFile, MaxSize: 250, Free: 300, MinFree: 100}
+		r := R{Now: 100 * time.Hour, Keep: 24 * time.Hour, Point: 1, Bookmark: NoFile, Open: NoFile, Source: NoFile, MaxSize: 250, Free: 300, MinFree: 100}
 		history(&r, 10, 300, 10*time.Hour)
 		if c.change(&r); r.Decide() != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, r.Decide(), c.want)

@@ -123,6 +123,10 @@ func (d *draft) close() error {
 	if err := d.write(); err != nil {
 		return err
 	}
+	return d.writeHeader()
+}
+
+func (d *draft) writeHeader() error {
 	return d.w.do(1, replication.Op{Kind: replication.Write, ID: d.file, Data: d.record()})
 }
 
@@ -136,7 +140,10 @@ func readPatch(t *tree.Tree, file ID, fn func(op *replication.Op) error) (header
 		return header{}, err
 	}
 	defer f.Close()
-	r := bufio.NewReaderSize(io.NewSectionReader(f, 0, 1<<62), replication.MaxRecord)
+	return readRecords(bufio.NewReaderSize(io.NewSectionReader(f, 0, 1<<62), replication.MaxRecord), fn)
+}
+
+func readRecords(r *bufio.Reader, fn func(op *replication.Op) error) (header, error) {
 	var op replication.Op
 	next := func(n uint64) error {
 		b, err := r.Peek(replication.HeaderSize)

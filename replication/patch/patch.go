@@ -8,14 +8,17 @@
 package patch
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication"
+	"github.com/hanode/hanode/replication/delta"
 	"github.com/hanode/hanode/replication/tree"
 )
 
@@ -120,13 +123,43 @@ func Held(first *tree.Tree) bool {
 
 // HeldIn is Held for a volume that no server has open. root is the root directory of its files.
 func HeldIn(root string) bool {
-	return StagedIn(root) && unix.Lstat(filepath.Join(root, replication.RewindDir, patchName), new(unix.Stat_t)) == nil
+	return StagedIn(root).Present && unix.Lstat(filepath.Join(root, replication.RewindDir, patchName), new(unix.Stat_t)) == nil
 }
 
-// StagedIn reports whether the volume with this root directory has a staging directory.
-func StagedIn(root string) bool {
+// StagedIn examines the first volume of a service, given its root directory. A missing root is an error, because its disk may not be mounted.
+func StagedIn(root string) (s delta.Staging) {
 	var st unix.Stat_t
-	return unix.Lstat(filepath.Join(root, replication.RewindDir), &st) == nil && replication.IsStaging(st.Mode, st.Uid)
+	dir := filepath.Join(root, replication.RewindDir)
+	if err := unix.Lstat(dir, &st); err == unix.ENOENT {
+		_, s.Err = os.Stat(root)
+	} else if err != nil {
+		s.Err = fmt.Errorf("cannot read %s: %w", dir, err)
+	} else if s.Present = replication.IsStaging(st.Mode, st.Uid); s.Present {
+		s.Source, s.Err = sourceIn(dir)
+	}
+	return s
+}
+
+// sourceIn returns the restore point of an in-place patch under any of its names, because another replica may be at another step.
+func sourceIn(dir string) (*cluster.Position, error) {
+	for _, name := range []string{draftName, patchName, doneName} { // in the order of the renames
+		f, err := os.Open(filepath.Join(dir, name))
+		if errors.Is(err, os.ErrNotExist) {
+			continue
+		} else if err != nil {
+			return nil, err
+		}
+		h, err := readRecords(bufio.NewReader(f), nil)
+		f.Close()
+		switch {
+		case err == nil && h.inPlace:
+			return &h.source, nil
+		case name == draftName && !errors.As(err, new(unix.Errno)): // other drafts get their header last
+			return nil, nil
+		}
+		return nil, err
+	}
+	return nil, nil
 }
 
 // Find returns the state of the volumes of a service.

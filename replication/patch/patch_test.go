@@ -99,6 +99,9 @@ func TestEveryPrefixEndsInTheOldStateOrTheWantedOne(t *testing.T) {
 		for _, cut := range cuts {
 			next := newReplica(t, disk, r.ops[:cut])
 			next.source = r.source
+			if s := StagedIn(next.dir + "/0/tree"); s.Err != nil || cut >= r.commit-1 && cut <= r.done && s.NeedsArchive() != (r.source != nil) {
+				t.Fatalf("after %d operations: %+v", cut, s)
+			}
 			if held, want := Held(next.trees[0]), cut >= r.commit && cut < r.done; held != want || HeldIn(next.dir+"/0/tree") != want {
 				t.Fatalf("after %d operations Held is %v; the renames are %d and %d", cut, held, r.commit, r.done)
 			}
@@ -300,5 +303,27 @@ func TestARewindInPlaceNeedsNoSecondCopy(t *testing.T) {
 			must(t, now.promote(later, nil))
 			expect(t, now, then.text(), cluster.Rewound)
 		})
+	}
+}
+
+func TestTheSourceIsOnDiskBeforeTheCommit(t *testing.T) {
+	disk := mountDisk(t, "128m")
+	then, now := shrunk(t, disk, 2)
+	now.life = 4 + len(now.trees)
+	now.promote(inPlace, pastOf(then, now))
+	rebooted := newReplica(t, disk, now.ops[:now.durable])
+	defer rebooted.close()
+	if s := StagedIn(rebooted.dir + "/0/tree"); Held(rebooted.trees[0]) || s.Source == nil || *s.Source != inPlace.To {
+		t.Errorf("%+v", s)
+	}
+}
+
+func TestAnUnreadableReplicaMayNeedTheArchive(t *testing.T) {
+	dir := t.TempDir()
+	must(t, unix.Symlink("loop", dir+"/loop"))
+	for root, want := range map[string]bool{dir: false, dir + "/unmounted": true, dir + "/loop": true} {
+		if s := StagedIn(root); s.NeedsArchive() != want {
+			t.Errorf("%s: %+v", root, s)
+		}
 	}
 }

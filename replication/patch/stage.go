@@ -35,14 +35,14 @@ func (w *writer) stage(past []Past) error {
 		h.staging = append(h.staging, dir)
 		stagers = append(stagers, &stager{writer: w, volume: uint8(i + 1), tree: v.Tree, past: past[i], changes: changes, dir: dir, recreated: map[ID]ID{}})
 	}
-	if h.inPlace { // the directory must keep the restore point even if only the standby gets the commit
-		if err := w.Barrier(); err != nil {
-			return err
-		}
-	}
 	d, err := newDraft(w, h)
 	if err != nil {
 		return err
+	}
+	if h.inPlace { // the draft must keep the restore point even if only the standby gets the commit
+		if err := errors.Join(w.finish(d.writeHeader()), w.Barrier()); err != nil {
+			return err
+		}
 	}
 	for _, s := range stagers {
 		s.draft = d

@@ -91,6 +91,14 @@ type process struct {
 	mounts []*mounted
 }
 
+// Staging examines the replica of a service on this node.
+func Staging(volumes []cluster.VolumeSpec) delta.Staging {
+	if len(volumes) == 0 {
+		return delta.Staging{}
+	}
+	return patch.StagedIn(filepath.Join(volumes[0].Backing, "tree"))
+}
+
 // Serve runs a recorder until control ends.
 func Serve(control io.Reader, log *slog.Logger) error {
 	configs := json.NewDecoder(control)
@@ -98,11 +106,9 @@ func Serve(control io.Reader, log *slog.Logger) error {
 	if err := configs.Decode(&cfg); err != nil {
 		return fmt.Errorf("cannot read the recorder's configuration: %w", err)
 	}
-	rewinding := func() bool {
-		return len(cfg.Volumes) > 0 && patch.StagedIn(filepath.Join(cfg.Volumes[0].Backing, "tree"))
-	}
+	p := &process{log: log, cfg: cfg, slots: make(chan struct{}, MaxMounts)}
 	a, err := archive.Open(archive.Config{Dir: cfg.Dir, Service: cfg.Service, Boot: cfg.Boot, Limits: cfg.Limits, Log: log,
-		RepairWait: repairWait, Rewinding: rewinding})
+		RepairWait: repairWait, Staging: func() delta.Staging { return Staging(p.config().Volumes) }})
 	if err != nil {
 		return err
 	}
@@ -111,7 +117,7 @@ func Serve(control io.Reader, log *slog.Logger) error {
 		return errors.Join(err, a.Close())
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	p := &process{ctx: ctx, log: log, archive: a, cfg: cfg, slots: make(chan struct{}, MaxMounts)}
+	p.ctx, p.archive = ctx, a
 	go func() {
 		defer stop()
 		for {

@@ -165,12 +165,17 @@ func (k *archiveKeeper) run(ctx context.Context) {
 	for backoff := time.Duration(0); ctx.Err() == nil; {
 		cfg, hosted := k.config()
 		var retry <-chan time.Time
+		var err error
 		if hosted {
-			if err := k.relocate(cfg.Dir); err != nil {
+			if err = k.relocate(cfg.Dir); err != nil && !errors.Is(err, errArchiveNeeded) {
 				k.Log.Warn("cannot delete the former archive", "service", k.service, "err", err)
 			}
 		}
-		if cfg.Dir == "" {
+		if errors.Is(err, errArchiveNeeded) {
+			k.recorded = cmp.Or(k.recorded, time.Now())
+			k.note(nil, err)
+			retry = time.After(recorderPoll)
+		} else if cfg.Dir == "" {
 			k.recorded = time.Time{}
 			for _, kind := range []*alarm.Kind{alarm.RewindGap, alarm.RewindSpace, alarm.RewindShort, alarm.RewindDamaged} {
 				k.Clear(kind, k.service)
@@ -196,6 +201,19 @@ func (k *archiveKeeper) run(ctx context.Context) {
 	}
 }
 
+var errArchiveNeeded = errors.New("an unfinished rewind may need the former archive")
+
+// checkUnneeded applies R10 on the node itself, because the log of a second site has no record of the rewind.
+func (k *archiveKeeper) checkUnneeded(dir string) error {
+	k.mu.Lock()
+	s := cmp.Or(k.spec, new(cluster.ServiceSpec))
+	k.mu.Unlock()
+	if exists, _ := archive.CheckDir(dir, k.service); exists && recorder.Staging(s.Volumes).NeedsArchive() {
+		return fmt.Errorf("%w in %s. It is kept until the replica is readable and has no rewind. To use it, apply the previous rewind block", errArchiveNeeded, dir)
+	}
+	return nil
+}
+
 // relocate deletes the archive that this node had in another directory, and remembers the present one.
 func (k *archiveKeeper) relocate(dir string) error {
 	note := k.path("dir")
@@ -204,6 +222,9 @@ func (k *archiveKeeper) relocate(dir string) error {
 		return nil
 	}
 	if len(former) > 0 {
+		if err := k.checkUnneeded(string(former)); err != nil {
+			return err
+		}
 		k.Log.Info("deleting the archive, because the spec no longer has it", "service", k.service, "dir", string(former))
 		if err := archive.Delete(string(former), k.service); err != nil {
 			return err

@@ -74,7 +74,11 @@ func TestAnArchiveIsDeletedOnlyIfItsServiceStaysWithoutIt(t *testing.T) {
 			next.Rewind = new(cluster.RewindSpec)
 			c.change(&next)
 			a.Set([]cluster.ServiceSpec{next})
-			synctest.Wait()
+			if r.pass(time.Minute); !exists(dir) {
+				t.Errorf("%s: the archive was deleted although the replica may have a patch", name)
+			}
+			r.must(os.MkdirAll(r.spec.Volumes[0].Backing+"/tree", 0o700))
+			r.pass(recorderPoll)
 			if kept, err := archive.CheckDir(dir, "db"); kept != c.kept || recorders.Load() != c.recorders {
 				t.Errorf("%s: the archive exists: %v (%v), with %d recorders", name, kept, err, recorders.Load())
 			}
@@ -143,6 +147,7 @@ func (r *rig) archiveKeeper() *archiveKeeper {
 func TestAFormerArchiveIsRememberedUntilItIsDeleted(t *testing.T) {
 	r := newRig(t)
 	k, former := r.archiveKeeper(), t.TempDir()
+	r.must(os.MkdirAll(r.spec.Volumes[0].Backing+"/tree", 0o700))
 	r.must(os.WriteFile(former+"/format", []byte("hanode rewind archive 1\nservice db\n"), 0o600))
 	for _, call := range []string{"^mkdir", "^write"} {
 		r.wantFault(call, func() error { return k.relocate(former) })

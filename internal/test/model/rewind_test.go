@@ -21,7 +21,7 @@ import (
 // Operations in a journal.
 const (
 	opStage  = 's'
-	opPin    = 'p' // not an operation: the promotion applies and syncs the creation of the directory
+	opPin    = 'p' // not an operation: the promotion applies and syncs the directory and the header of the draft
 	opCommit = 'c'
 	opFirst  = '1'
 	opSecond = '2'
@@ -101,6 +101,8 @@ type rewindRules struct {
 	report   func(*state.RewindRecord, *cluster.RewindResult) bool
 	cancels  bool // only the tenure that has staged a patch applies it
 	noSync   bool // a result is reported before the in-sync replica has the patch
+
+	ignoresErrors bool // an unreadable replica counts as one without a rewind
 }
 
 func correctRewind(anySuccessor bool) rewindRules {
@@ -126,7 +128,8 @@ func (c *rewindRules) successors(w rewindWorld, to func(event string, next rewin
 		}
 	}
 	try("the archive pauses", func(w *rewindWorld) bool { w.paused = true; return w.epoch == 0 })
-	try("the restore point expires", c.expire)
+	try("the restore point expires", func(w *rewindWorld) bool { return c.expire(w, nil) })
+	try("it expires while the replica is unreadable", func(w *rewindWorld) bool { return c.expire(w, os.ErrNotExist) })
 	try("the promotion continues", c.promote)
 	try("the standby accepts an operation", func(w *rewindWorld) bool {
 		active, standby := &w.replicas[w.holder], &w.replicas[1-w.holder]
@@ -140,7 +143,7 @@ func (c *rewindRules) successors(w rewindWorld, to func(event string, next rewin
 		active := w.replicas[w.holder]
 		active.durable, active.dirty = len(active.journal), false
 		w.replicas[1-w.holder] = active
-		ok := w.leads && !w.both && (!w.inPlace || active.applied > 0) // a node applies its journal before it leads
+		ok := w.leads && !w.both
 		w.both = true
 		return ok
 	})
@@ -149,10 +152,15 @@ func (c *rewindRules) successors(w rewindWorld, to func(event string, next rewin
 	try("the log gets an old result", func(w *rewindWorld) bool { return c.deliver(w, w.stale) })
 }
 
-// expire applies keep to a restore point that is overdue. The promotion has it open while it stages.
-func (c *rewindRules) expire(w *rewindWorld) bool {
-	own := &w.replicas[0]
-	r := delta.Retention{Files: make([]delta.File, 1), Bookmark: delta.NoFile, Open: delta.NoFile, Rewinding: own.files.dir != patch.Clean}
+// expire applies keep to a restore point that is overdue, during a rewind that may have stalled. The promotion has it open while it stages.
+func (c *rewindRules) expire(w *rewindWorld, unreadable error) bool {
+	own, seen := &w.replicas[0], delta.Staging{Err: unreadable}
+	if unreadable == nil && own.files.dir != patch.Clean {
+		seen.Source = new(cluster.Position)
+	} else if c.ignoresErrors {
+		seen.Err = nil
+	}
+	r := delta.Retention{Files: make([]delta.File, 1), Bookmark: delta.NoFile, Open: delta.NoFile, Source: seen.OldestFile(delta.Timeline{{}})}
 	if w.holder == 0 && w.tried && (w.todo != "" || own.applied < len(own.journal)) {
 		r.Open = 0
 	}
@@ -165,6 +173,8 @@ func (c *rewindRules) grant(w *rewindWorld, to int) bool {
 		return false
 	}
 	w.endTenure()
+	for c.apply(&w.replicas[to]) { // as stream.Lead does
+	}
 	w.epoch++
 	w.holder, w.both, w.leads = to, false, true
 	if w.record.Pending().Number != 0 {
@@ -407,10 +417,11 @@ func TestMistakesInARewindAreFound(t *testing.T) {
 		{"R4: no barrier at the finish", "mixture|wrong result", func(c *rewindRules) { c.barrier = string(opCommit) }},
 		{"R10: the restore point is only in memory", "no archive", func(c *rewindRules) { c.rewindInPlace(); c.unsaved = true }},
 		{"R10: the staging directory is not durable", "no archive", func(c *rewindRules) { c.rewindInPlace(); c.unpinned = true }},
+		{"R10: an unreadable replica has no rewind", "no archive", func(c *rewindRules) { c.rewindInPlace(); c.ignoresErrors = true }},
 		{"R10: a node without the point finishes", "mixture|wrong result", func(c *rewindRules) { c.rewindInPlace(); c.skips = true }},
 		{"R10: restore points expire during a rewind", "no archive", func(c *rewindRules) {
 			c.rewindInPlace()
-			c.retains = func(r delta.Retention) delta.Verdict { r.Rewinding = false; return r.Decide() }
+			c.retains = func(r delta.Retention) delta.Verdict { r.Source = delta.NoFile; return r.Decide() }
 		}},
 		{"R7: the evidence is removed first", "wrong result", instead(patch.Applied, patch.Remove)},
 		{"R7: a result is reported before a sync", "wrong result", func(c *rewindRules) { c.noSync = true }},
