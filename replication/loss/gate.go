@@ -70,7 +70,7 @@ func WhyHeld(r, source Replica, forced cluster.Epoch) string {
 	case r.Released, !r.Usable() && r.Damaged == nil && r.Reached.Seq == 0: // a repair has already passed the gate
 		return ""
 	case r.HasData && (missedAlteration(&r, &source) || missedAlteration(&source, &r)):
-		return "the service was forced to start from a replica that had been changed outside hanode, so this one may have the only intact copy of some files"
+		return sourceAltered
 	case r.Damaged != nil && !source.contains(*r.Damaged), !source.accountsFor(&r):
 		return "it is damaged, and may have writes that the active node does not have"
 	case replaced != "":
@@ -88,6 +88,16 @@ func WhyHeld(r, source Replica, forced cluster.Epoch) string {
 	default:
 		return fmt.Sprintf("it has %d operations that the active node does not have, and they cannot be saved as a divergent set because some are no longer in its journal", a.Operations)
 	}
+}
+
+const sourceAltered = "the service was forced to start from a replica that had been changed outside hanode, so this one may have the only intact copy of some files"
+
+// WhyHeldBySource is the part of WhyHeld that a source applies on behalf of a replica of an older version.
+func WhyHeldBySource(r, source Replica) string {
+	if r.HasData && missedAlteration(&r, &source) {
+		return sourceAltered + "; upgrade hanode on that node before you discard it"
+	}
+	return ""
 }
 
 // replacedVolume returns a volume in which r has files, although the source has recreated it since their last common record.

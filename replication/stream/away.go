@@ -6,6 +6,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication/insync"
+	"github.com/hanode/hanode/replication/loss"
 )
 
 // While a service is at the other site, its standbys here follow the active there. They judge
@@ -75,15 +76,20 @@ func (s *Stream) asGuest(h *hello) bool {
 	return true
 }
 
-// maySendTo reports whether the active node may change a replica. One at another site may be held (hold.go), and the reason is kept for the status.
+// maySendTo reports whether the active node may change a replica. One at another site or of an older version may be held (hold.go), and
+// the reason is kept for the status.
 func (s *Stream) maySendTo(mine, peer *hello) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if m := peer.Run.Member; s.active.Facts().Remote(m) {
-		if why := whyApart(mine, peer); why != "" {
-			s.followers.refused[m] = resting{why: why}
-			return false
-		}
+	m, why := peer.Run.Member, ""
+	if !peer.Gated && !peer.Leads && !peer.Discards {
+		why = held(loss.WhyHeldBySource(peer.asReplica("replica"), mine.asReplica("active")))
 	}
-	return true
+	if why == "" && s.active.Facts().Remote(m) {
+		why = whyApart(mine, peer)
+	}
+	if why != "" {
+		s.followers.refused[m] = resting{why: why}
+	}
+	return why == ""
 }

@@ -47,3 +47,14 @@ func TestTheLagOfADistrustedRemoteReplicaIsUnknown(t *testing.T) {
 		}
 	}
 }
+
+func TestAnAlteredActiveHoldsAReplicaOfAnOlderVersion(t *testing.T) {
+	s := newGroup(t, 1).nodes[0].s
+	h := replication.History{{Epoch: 1, First: 1}, {Epoch: 2, First: 6, Promise: replication.Promise{Altered: true}}}
+	for name, peer := range map[string]hello{"held": {Last: 5}, "empty": {}, "resynced": {Last: 7}, "discarded": {Last: 5, Discards: true}, "new": {Last: 5, Gated: true}} {
+		peer.History = h.Cut(peer.Last)
+		if sends := s.maySendTo(&hello{Leads: true, Epoch: 2, Last: 9, History: h}, &peer); sends == (name == "held") {
+			t.Errorf("%s: maySendTo returns %v", name, sends)
+		}
+	}
+}

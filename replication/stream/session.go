@@ -115,7 +115,7 @@ func (s *Stream) hello(to cluster.MemberNo, toHost bool) hello {
 	state := s.copy.basisLocked()
 	h := hello{Min: oldest, Max: protoMax, Cluster: s.cfg.Cluster, Service: s.cfg.Service, Volumes: s.cfg.volumeNames(), Run: s.cfg.Self, Leads: s.active.Leads(),
 		Epoch: s.copy.standby.Epoch(), Gen: s.active.Facts().Gen, History: s.disk.state.History, Applied: s.copy.trees.touched, Dirty: state.Dirty, Mode: s.cfg.strictest(),
-		Origin: s.disk.state.Origin, Changed: s.disk.state.Changes.Epoch()}
+		Origin: s.disk.state.Origin, Changed: s.disk.state.Changes.Epoch(), Gated: true}
 	if h.Leads {
 		h.Epoch, h.Gen, h.Last = s.log.epoch, s.log.gen, s.log.last
 	} else {

@@ -154,6 +154,7 @@ type hello struct {
 	Mode    insync.Mode         `json:"mode"`    // the strictest of its volumes; 0, from older versions: taken for sync
 
 	Changed cluster.Epoch `json:"changed,omitempty"` // the last epoch before its set of volumes changed
+	Gated   bool          `json:"gated,omitempty"`   // it applies the data gate (D23), which older versions do not
 
 	ExactFrom uint64 `json:"exact_from,omitempty"` // journal.State.ExactFrom of a replica that offers a bounded resync
 	UncleanAt uint64 `json:"unclean_at,omitempty"` // journal.State.UncleanAt
