@@ -93,7 +93,11 @@ func guardFirstReplicas(g *inventory.Guard, st *state.State, next *cluster.Spec,
 		}
 		candidates := slices.Concat(is.Nodes, lastInSync(st, is.Name))
 		if best := slices.IndexFunc(candidates, func(node string) bool { return assess(node).Safe() }); best >= 0 {
-			g.Remedies = append(g.Remedies, preflight.StartOn(st, is.Name, candidates[best], active))
+			remedy := preflight.StartOn(st, is.Name, candidates[best], active)
+			if active && slices.ContainsFunc(all, func(s loss.Stored) bool { return s.Node == first && s.Distrusted != "" }) { // they may be the latest
+				remedy += fmt.Sprintf(", and move the changed files away with hanode volume release %s/VOLUME --to DIR on %s", is.Name, first)
+			}
+			g.Remedies = append(g.Remedies, remedy)
 		}
 		g.Remedies = append(g.Remedies, fmt.Sprintf("to keep a node's files as a plain directory instead, run hanode volume release %s/VOLUME --to DIR there", is.Name))
 	}
