@@ -238,6 +238,9 @@ func (s *session) begin() error {
 // reconcile moves the archive back to a fork, and returns why the archive cannot continue from its position. mu is held.
 func (a *Archive) reconcile(r *Replica) (why string, err error) {
 	st := &a.st
+	if st.Started && !slices.Equal(st.Volumes, r.Volumes) && a.cfg.Staging().NeedsArchive() { // R9 does not cover a second site
+		return "", pause{errors.New("the service has other volumes now, and an unfinished rewind may need the archive; apply the previous volumes again")}
+	}
 	if n := min(len(st.Volumes), len(r.Volumes)); !slices.Equal(st.Volumes[:n], r.Volumes[:n]) {
 		return "", errors.Join(a.reset("the service has other volumes now"), errRestart)
 	}

@@ -265,3 +265,14 @@ func TestAnAwaitedPointSurvivesACrashDuringAPause(t *testing.T) {
 		w.wantPoint(delta.At(w.now.Unix()))
 	}
 }
+
+func TestAChangeOfVolumesKeepsTheSourceOfAPatch(t *testing.T) {
+	w, id := withFile(t)
+	w.overwrite(id, 2)
+	source := w.pos()
+	w.a.cfg.Staging = func() delta.Staging { return delta.Staging{Present: true, Source: &source} }
+	if _, err := w.a.reconcile(&Replica{Volumes: []string{"other"}}); !errors.As(err, new(pause)) {
+		t.Errorf("the recorder does not pause: %v", err)
+	}
+	w.wantPoint(delta.AtPosition(source))
+}

@@ -70,7 +70,7 @@ func WhyHeld(r, source Replica, forced cluster.Epoch) string {
 	case r.Released, !r.Usable() && r.Damaged == nil && r.Reached.Seq == 0: // a repair has already passed the gate
 		return ""
 	case r.HasData && (missedAlteration(&r, &source) || missedAlteration(&source, &r)):
-		return sourceAltered
+		return "the service was forced to start from a replica that had been changed outside hanode, so this one may have the only intact copy of some files"
 	case r.Damaged != nil && !source.contains(*r.Damaged), !source.accountsFor(&r):
 		return "it is damaged, and may have writes that the active node does not have"
 	case replaced != "":
@@ -90,12 +90,11 @@ func WhyHeld(r, source Replica, forced cluster.Epoch) string {
 	}
 }
 
-const sourceAltered = "the service was forced to start from a replica that had been changed outside hanode, so this one may have the only intact copy of some files"
-
-// WhyHeldBySource is the part of WhyHeld that a source applies on behalf of a replica of an older version.
-func WhyHeldBySource(r, source Replica) string {
-	if r.HasData && missedAlteration(&r, &source) {
-		return sourceAltered + "; upgrade hanode on that node before you discard it"
+// WhyNeedsGate returns why a source must not send to a replica of an older version, or "". That replica would neither hold itself, nor
+// store the mark of an altered turn for the replicas that follow it later.
+func WhyNeedsGate(source replication.History) string {
+	if source.AlteredAfter(0) {
+		return "the service was forced to start from a replica that had been changed outside hanode, and its node runs an older version; upgrade that node"
 	}
 	return ""
 }

@@ -82,8 +82,8 @@ func (s *Stream) maySendTo(mine, peer *hello) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m, why := peer.Run.Member, ""
-	if !peer.Gated && !peer.Leads && !peer.Discards {
-		why = held(loss.WhyHeldBySource(peer.asReplica("replica"), mine.asReplica("active")))
+	if !peer.Gated && !peer.Leads {
+		why = held(loss.WhyNeedsGate(mine.History))
 	}
 	if why == "" && s.active.Facts().Remote(m) {
 		why = whyApart(mine, peer)

@@ -3,6 +3,7 @@ package stream
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -65,7 +66,8 @@ func (s *standbyCopy) atStakeLocked() loss.Replica {
 	r := s.disk.state.Describe(s.cfg.Journal.First(), s.cfg.Journal.Last())
 	r.Filled = s.cfg.filledVolumes()
 	if p := s.disk.state.Preserved; p != nil { // the rest was saved or discarded when the repair began
-		r.Filled = p.Filled
+		own := p.History.NewVolumesAfter(p.Shared)
+		r.Filled = slices.DeleteFunc(slices.Clone(p.Filled), func(name string) bool { return slices.Contains(own, name) })
 		r.History, r.Position, r.JournalFrom, r.HasData = p.History.Cut(p.Shared), p.History.Last(p.Shared), p.Shared+1, p.Shared > 0
 	}
 	r.Node, r.NoHistory = "replica", false

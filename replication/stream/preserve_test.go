@@ -24,6 +24,10 @@ func TestAReplicaInRepairIsHeldAgainstAnOlderActive(t *testing.T) {
 	if p.Filled = []string{"logs"}; !held(recreated) {
 		t.Error("it gives up the preserved files of an earlier volume")
 	}
+	p.History = first.Append(replication.Turn{Epoch: 1, Gen: 2, First: 101, NewVolumes: "logs"})
+	if held(recreated) {
+		t.Error("it is held for files that its divergent set has saved")
+	}
 	older := activeFrom(51)
 	if held(activeFrom(150)) || !held(older) {
 		t.Fatal("it must follow an active that has its preserved state, and no other")
@@ -51,10 +55,10 @@ func TestTheLagOfADistrustedRemoteReplicaIsUnknown(t *testing.T) {
 func TestAnAlteredActiveHoldsAReplicaOfAnOlderVersion(t *testing.T) {
 	s := newGroup(t, 1).nodes[0].s
 	h := replication.History{{Epoch: 1, First: 1}, {Epoch: 2, First: 6, Promise: replication.Promise{Altered: true}}}
-	for name, peer := range map[string]hello{"held": {Last: 5}, "empty": {}, "resynced": {Last: 7}, "discarded": {Last: 5, Discards: true}, "new": {Last: 5, Gated: true}} {
-		peer.History = h.Cut(peer.Last)
-		if sends := s.maySendTo(&hello{Leads: true, Epoch: 2, Last: 9, History: h}, &peer); sends == (name == "held") {
-			t.Errorf("%s: maySendTo returns %v", name, sends)
-		}
+	sends := func(last uint64, peer hello) bool {
+		return s.maySendTo(&hello{Leads: true, History: h.Cut(last)}, &peer)
+	}
+	if sends(9, hello{}) || !sends(5, hello{}) || !sends(9, hello{Gated: true}) {
+		t.Error("it must refuse only an older version, and only after the altered turn")
 	}
 }
