@@ -112,7 +112,7 @@ var (
 
 	RewindFailed = declare(Kind{Code: "rewind-failed", Severity: Crit,
 		Text: "{object} is down because its rewind cannot be completed: {why}",
-		Remedy: "fix the cause on this node, for example by freeing disk space; hanode retries automatically. To see " +
+		Remedy: "fix the cause, for example by freeing disk space or by starting the node that has the restore point; hanode retries automatically. To see " +
 			"the attempts, run hanode explain {object}",
 		Section: VolumeSection,
 		Meaning: "A rewind is committed, but this node cannot apply it, so the service stays down.",
