@@ -63,6 +63,9 @@ func (s *scenario) reconnect() {
 // rebuild replaces the machines, sites and replicas that were lost or removed.
 func (s *scenario) rebuild(up bool) {
 	s.bootAll() // a remedy may have needed machines to be off
+	if up {
+		s.recoverRemoteSite()
+	}
 	s.rejoinMembers()
 	for _, m := range s.all(func(m *machine) bool { return m.member && m.blank }) {
 		s.replace(m)
@@ -88,6 +91,19 @@ func (s *scenario) rebuild(up bool) {
 		s.audit()
 		for _, m := range s.lagging() {
 			s.run(command{on: m, args: []string{"volume", "resync", service, "--node", m.name}, discards: []*machine{m}, gentle: true, confirm: true})
+		}
+	}
+}
+
+// recoverRemoteSite follows the refusal of "member replace" at a site that has lost its majority, and that the service has left.
+func (s *scenario) recoverRemoteSite() {
+	at := s.remote()
+	if nodes := s.runningAt(at); len(nodes) > 0 && slices.ContainsFunc(s.membersAt(at), func(m *machine) bool { return m.blank }) {
+		on := nodes[0]
+		c := command{on: on, args: []string{"recover", "--keep", on.name}, gentle: true}
+		s.awaitRecover(c)
+		if _, quorum, _ := s.status(on); !quorum {
+			s.run(c)
 		}
 	}
 }
