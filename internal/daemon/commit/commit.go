@@ -138,7 +138,11 @@ func (b *Committer) NoQuorum() error {
 		}
 	}
 	who := strings.Join(silent, " and ")
-	return &api.Error{Code: api.CodeNoQuorum, What: "cannot run the command without a quorum", Why: fmt.Sprintf("only %d of %d voters can be reached, and a quorum needs %d (unreachable: %s)", heard, total, needed, who),
+	why := fmt.Sprintf("only %d of %d voters can be reached, and a quorum needs %d (unreachable: %s)", heard, total, needed, who)
+	if total == 0 { // the log is applied only once a leader has been elected
+		who, why = "the other members", b.Self+" has not reached a majority of the voters since its daemon started"
+	}
+	return &api.Error{Code: api.CodeNoQuorum, What: "cannot run the command without a quorum", Why: why,
 		Do: fmt.Sprintf("bring %s back online. If the loss is permanent, run hanode recover --keep %s", who, b.Self)}
 }
 

@@ -44,6 +44,8 @@ func TestACommandIsCommittedOnlyWithAQuorumAndACurrentPlan(t *testing.T) {
 	when("plan without quorum", func(r *rig) { r.order.Plan = true; r.Down("b", "w") }, "error(no-quorum)")
 	when("no quorum", func(r *rig) { r.Down("b", "w") },
 		"error(no-quorum)", "only 1 of 3 voters", "(unreachable: b and w)", "recover --keep a")
+	when("no quorum since the start", func(r *rig) { r.Edit(func(st *state.State) { *st = state.State{} }) },
+		"error(no-quorum)", "since its daemon started", "bring the other members back")
 	when("not admitted", func(r *rig) { r.Edit(func(st *state.State) { st.Group.Admitted[1].Inc = 0 }) },
 		"error(no-quorum) command refused", "log:[]")
 	when("no leader", func(r *rig) { r.FailCommit(1, context.DeadlineExceeded) }, "error(no-quorum) no leader accepted")
