@@ -288,7 +288,8 @@ func (b *Handlers) giveBack(ctx context.Context, file, served string, r *api.Vol
 				return err
 			}
 			return commit.Refused("release of "+r.Service+"/"+r.Volume+" on "+b.Self+" refused", err.Error(),
-				"add the volume to the spec again, wait until this replica is in sync, stop the service, and then remove the volume")
+				"add the volume to the spec again, wait until this replica is in sync, stop the service, and then remove the volume. "+
+					"If no replica is intact, adopt a backup under a new service name")
 		})
 		if errors.Is(err, unix.EWOULDBLOCK) || to == at.Path && errors.Is(err, unix.EBUSY) { // what is mounted elsewhere is not the volume
 			err = commit.Passing(err, "the volume server to exit", serverEnds)
