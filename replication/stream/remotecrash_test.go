@@ -65,8 +65,9 @@ func (w *crashWorld) checkFar() {
 			}
 		}
 	}()
-	w.await("the other site has applied what it has", func() bool { return p.applied || p.partly })
-	if !p.partly {
+	var partly bool
+	w.await("the other site has applied what it has", func() bool { partly = p.partly; return p.applied || partly })
+	if !partly {
 		w.lost++
 		w.check(far)
 	}
