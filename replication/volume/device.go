@@ -18,12 +18,17 @@ import (
 
 // Opcodes of the FUSE protocol (linux/fuse.h) that the device handles itself.
 const (
+	opInit      = 26
 	opInterrupt = 36
 	opSyncfs    = 50
 )
 
 // bufferSize holds a request followed by its reply. Only one of them can carry file data.
 const bufferSize = replication.MaxData + 16<<10
+
+// maxWrite is where the kernel splits a write. It is below the kernel's other limit, 256 pages of the caller's memory, which
+// would cut an unaligned buffer within a sector. The library cannot set the two separately.
+const maxWrite = replication.MaxData / 2
 
 var buffers = sync.Pool{New: func() any { return new([bufferSize]byte) }}
 
@@ -129,6 +134,9 @@ func (d *device) handle(buf []byte, n int) {
 		size, status := d.protocol.HandleRequest([][]byte{buf[:n]}, [][]byte{reply})
 		if reply = reply[:size]; !status.Ok() {
 			reply = appendHeader(reply[:0], 0, -int32(status), header.Unique)
+		} else if header.Opcode == opInit {
+			out := (*fuse.InitOut)(unsafe.Pointer(&reply[unsafe.Sizeof(fuse.OutHeader{})]))
+			out.MaxWrite = min(out.MaxWrite, maxWrite)
 		}
 	}
 	if len(reply) == 0 {

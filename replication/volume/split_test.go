@@ -44,7 +44,11 @@ func TestWhereTheKernelSplitsAWrite(t *testing.T) {
 	page := os.Getpagesize()
 	for _, c := range []struct{ offset, size, first int }{{page - 1, 1<<20 - page, 1<<20 - page}, {0, 3 << 20, 1 << 20}, {48, 1 << 20, 1<<20 - 48}} {
 		run(t, "write-from-offset", m.dir, strconv.Itoa(c.offset), strconv.Itoa(c.size))
-		if got := <-log.sizes; got < c.first || got > 1<<20 {
+		most := 1 << 20
+		if m.NoSyncfs() == "" {
+			c.first, most = 512<<10, 512<<10
+		}
+		if got := <-log.sizes; got < c.first || got > most {
 			t.Errorf("%+v: the first operation has %d bytes", c, got)
 		} else {
 			t.Logf("%+v: the first operation has %d bytes", c, got)
