@@ -73,7 +73,7 @@ func (b *Handlers) RewindFetch(ctx context.Context, q api.ArchiveFetch) (api.Arc
 	if err == nil {
 		q.Data, err = b.Points.Recorder(q.Service).Fetch(ctx, q.Data)
 	}
-	return q, err // the other node quotes it in an alarm that has its own remedy
+	return q, b.Points.RecorderError(ctx, api.PointQuery{Service: q.Service}, err)
 }
 
 // RewindResolve returns the restore point that a query selects on this node.
