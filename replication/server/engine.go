@@ -44,6 +44,7 @@ type works struct {
 	lastReceipt func()
 
 	protected []*os.File // by volume: the backing directory beneath its write protection, or nil
+	watcher   *tree.Watcher
 
 	copying   copying
 	checking  checking
@@ -187,6 +188,7 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 	if w.stream, err = stream.New(cfg); err != nil {
 		return ready, err
 	}
+	w.watchTrees(ctx, st.Distrusted != "")
 	run, halt := context.WithCancel(context.WithoutCancel(ctx))
 	w.halt, w.lastReceipt = halt, w.startReceipts()
 	w.h.wg.Go(func() {
@@ -202,6 +204,8 @@ func (w *works) Open(ctx context.Context) (ready Ready, err error) {
 	}
 	if w.h.kernel == nil && !w.h.embedded { // else nothing is mounted
 		w.h.wg.Go(func() { w.watchMounts(run) })
+	}
+	if w.watcher != nil || w.h.kernel == nil && !w.h.embedded {
 		w.h.wg.Go(func() { w.watchBackings(run) })
 	}
 	if err := w.startFeed(); err != nil {
@@ -357,7 +361,7 @@ func (w *works) Lead(ctx context.Context, e cluster.Epoch) (Led, error) {
 	if err != nil {
 		return Led{}, err
 	}
-	if err := w.putBack(); err != nil {
+	if err := errors.Join(w.putBack(), w.watcher.Check()); err != nil {
 		return Led{}, err
 	}
 	before := w.stream.Status()
@@ -442,6 +446,7 @@ func (w *works) shut(orderly bool) error {
 	}
 	w.lastReceipt()
 	w.keep()
+	w.watcher.Close()
 	for _, t := range w.trees {
 		errs = append(errs, t.Close())
 	}

@@ -56,11 +56,11 @@ func WhyDistrusted(ctx context.Context, data, first string, volumes []cluster.Vo
 		return st.Distrusted
 	}
 	for _, v := range volumes {
-		if _, err := os.Lstat(filepath.Join(v.Backing, "header")); err != nil || !slices.Contains(st.Stamped, v.Name) || tree.Protected(v.Backing) {
+		if _, err := os.Lstat(filepath.Join(v.Backing, "header")); err != nil || !slices.Contains(st.Stamped, v.Name) || tree.Protected(v.Backing) && tree.HasStamp(v.Backing) {
 			continue
 		}
 		if found, _ := tree.Inspect(ctx, v.Backing); found.Changes() != "" {
-			return changedOutside(v.Backing, found.Changes())
+			return describeChanges(v.Backing, &found)
 		}
 	}
 	return ""

@@ -57,7 +57,7 @@ func (w *works) watchMounts(ctx context.Context) {
 // probeEvery is short, because an active node that has not noticed its failure can still drop a standby with the only intact replica.
 const probeEvery = 100 * time.Millisecond
 
-// watchBackings stops the volume server when a backing file system has shut down.
+// watchBackings stops the volume server when a backing file system has shut down, or another program has changed the replica.
 func (w *works) watchBackings(ctx context.Context) {
 	t := time.NewTicker(probeEvery)
 	defer t.Stop()
@@ -67,7 +67,7 @@ func (w *works) watchBackings(ctx context.Context) {
 			return
 		case <-t.C:
 		}
-		if err := w.probeBackings(); err != nil {
+		if err := errors.Join(w.watcher.Check(), w.probeBackings()); err != nil {
 			w.unreachable(err)
 			return
 		}

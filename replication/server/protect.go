@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -103,7 +105,7 @@ func (s *Start) restoreHeaders() error {
 		if !slices.Contains(st.Stamped, v.Name) || !slices.Contains(namesOf(st.Volumes), v.Name) || !lacks("header") || lacks("tree") || !lacks("header.deleting") || !lacks("adopting") {
 			continue
 		}
-		if err := s.distrustChanged(&st, i, "its file `header` was deleted"); err != nil {
+		if err := s.distrustChanged(&st, i, changedOutside(v.Backing, "its file `header` was deleted")); err != nil {
 			return err
 		}
 		if err := journal.WriteHeader(disk.OS{}, v.Backing, s.header(i)); err != nil {
@@ -136,7 +138,7 @@ func (w *works) protectBackings(made bool, set volumeSet) (warnings []string, _ 
 				failed = w.useAlias(i)
 			}
 			if failed != nil {
-				warnings, err = append(warnings, "other programs can change this replica unnoticed: "+failed.Error()), tree.Unprotect(v.Backing)
+				warnings, err = append(warnings, "other programs can change this replica: "+failed.Error()), tree.Unprotect(v.Backing)
 			}
 		}
 		if err == nil && !intact {
@@ -162,7 +164,7 @@ func (s *Start) inspectFiles(st *journal.State, i int, protected bool) error {
 	v := &s.Volumes[i]
 	found, err := tree.Inspect(context.Background(), v.Backing)
 	if err == nil && found.Changes() != "" && slices.Contains(st.Stamped, v.Name) && !slices.Contains(s.Adopted, v.Name) {
-		err = s.distrustChanged(st, i, found.Changes())
+		err = s.distrustChanged(st, i, describeChanges(v.Backing, &found))
 	}
 	if err != nil {
 		return err
@@ -170,14 +172,18 @@ func (s *Start) inspectFiles(st *journal.State, i int, protected bool) error {
 	return found.Accept(v.Backing, protected)
 }
 
+func describeChanges(dir string, found *tree.Inspection) string {
+	return cmp.Or(found.Reason, changedOutside(dir, found.Changes()))
+}
+
 func changedOutside(dir, what string) string {
 	return fmt.Sprintf("another program changed %s while hanode was not using it (%s)", withRealPaths(dir), what)
 }
 
 // distrustChanged durably records that a volume was changed from outside, and makes it fit to be opened.
-func (s *Start) distrustChanged(st *journal.State, i int, what string) error {
+func (s *Start) distrustChanged(st *journal.State, i int, reason string) error {
 	dir := s.Volumes[i].Backing
-	st.Distrusted = changedOutside(dir, what)
+	st.Distrusted = reason
 	st.Clean, st.Boot = false, ""
 	if err := journal.StoreState(disk.OS{}, s.Volumes[0].Backing, *st); err != nil {
 		return err
@@ -186,6 +192,33 @@ func (s *Start) distrustChanged(st *journal.State, i int, what string) error {
 		// The journal may still create files with the IDs of the next tenure.
 		return replication.FirstID(replication.FirstID(max(highest, st.NextID), st.Epoch), st.Epoch)
 	})
+}
+
+// watchWait is how long the start of a trusted replica waits until all of its directories are watched.
+const watchWait = 50 * time.Millisecond
+
+// watchTrees starts to watch for changes that bypass the write protection.
+func (w *works) watchTrees(ctx context.Context, distrusted bool) {
+	if !w.start.Protect {
+		return
+	}
+	warn := func(err error) {
+		w.h.log.Warn("only a scrub will find changes that bypass the write protection of this replica", "why", err)
+	}
+	var err error
+	if w.watcher, err = tree.Watch(w.trees, warn); err != nil {
+		warn(err)
+		return
+	}
+	timeout := time.After(watchWait)
+	if distrusted { // the job may still be running when the resync begins
+		timeout = nil
+	}
+	select {
+	case <-w.watcher.Walked():
+	case <-timeout:
+	case <-ctx.Done():
+	}
 }
 
 // keepProtected restores a write protection that another process has unmounted.

@@ -75,6 +75,44 @@ func TestJobsCannotChangeAProtectedReplica(t *testing.T) {
 	})
 }
 
+// bypass runs a job through a non-recursive bind mount of the parent, which lacks the write protection.
+func (n *testNode) bypass(script string) {
+	n.bed.must(n.job("unshare -m sh -ec 'mount --bind .. " + n.path("") + "; cd " + n.path("data") + "; " + script + "'"))
+}
+
+func TestAJobThatBypassesTheProtectionStopsTheActiveReplica(t *testing.T) {
+	for name, script := range outsideJobs {
+		t.Run(name, func(t *testing.T) {
+			simulateProtected(t, func(b *testbed) {
+				b.a.bypass(script)
+				pass(2 * probeEvery)
+				wantText(b, b.a.sent.text(kindFailed), "without going through the volume")
+				wantText(b, b.a.open().ready.Distrusted, "without going through the volume")
+				b.b.promote()
+				b.settle()
+				b.a.wantContent("data/tree/orders", "right")
+				wantEqual(b, "distrusted after the repair", b.a.open().ready.Distrusted, "")
+			})
+		})
+	}
+}
+
+func TestAJobThatBypassesTheProtectionIsNoticedBeforeAPromotionOrExit(t *testing.T) {
+	for _, promoted := range []bool{true, false} {
+		simulateProtected(t, func(b *testbed) {
+			if promoted {
+				b.b.grant()
+			}
+			if b.b.bypass("rm tree/orders"); promoted {
+				wantErr(b, errOf(b.b.lead()), b.b.path("data/tree/orders"))
+			}
+			b.b.kill()
+			wantText(b, WhyDistrusted(b.Context(), "c", b.b.path("data"), b.b.spec.Volumes), "tree/orders")
+			wantText(b, b.b.open().ready.Distrusted, b.b.path("data/tree/orders"))
+		})
+	}
+}
+
 func TestAChangedReplicaIsRepairedOrForced(t *testing.T) {
 	for name, script := range outsideJobs {
 		for _, end := range []string{"repaired", "forced"} {

@@ -144,7 +144,9 @@ func (t *Tree) make(op *replication.Op, p *inode, pfd int, name string) (Stat, e
 		kind = writeFd
 		fd, err = t.openNew(pfd, name, perm&0o777)
 	case unix.S_IFDIR:
-		err = unix.Mkdirat(pfd, name, perm)
+		if err = unix.Mkdirat(pfd, name, perm); err == nil {
+			t.watcher.mark(pfd, name)
+		}
 	case unix.S_IFLNK:
 		err = unix.Symlinkat(string(op.Data), pfd, name)
 	case unix.S_IFIFO, unix.S_IFSOCK, unix.S_IFCHR, unix.S_IFBLK:

@@ -15,11 +15,12 @@ import (
 )
 
 // This file finds the changes that other programs have made while a backing directory was not write-protected (D26).
-// No tree may be open on the directory.
+// No tree may be open on a directory that is given by its path.
 
 // Inspection is the result of Inspect.
 type Inspection struct {
 	Unstamped bool   // there is no stamp to compare with
+	Reason    string // why a Watcher has removed the stamp
 	Changed   int    // files and directories
 	Example   string // one of them, relative to the backing directory
 	InDir     bool   // that one is a directory, which also changes when one of its files is deleted
@@ -60,6 +61,10 @@ func Inspect(ctx context.Context, dir string) (in Inspection, _ error) {
 			return in, err
 		}
 		limit = stamp.Limit(kernelTime()-up.Nano(), commitOrderOn(int(top.Fd())) != unordered)
+	} else {
+		b := make([]byte, maxReason)
+		n, _ := unix.Getxattr(dir, reasonXattr, b)
+		in.Reason = string(b[:max(n, 0)])
 	}
 	err = eachIn(dir, treeName, func(fd int, name, path string, stx *unix.Statx_t) error {
 		ctime, _ := replication.TimeOf(stx.Ctime.Sec, stx.Ctime.Nsec)
@@ -100,6 +105,7 @@ func (in *Inspection) Accept(dir string, protected bool) error {
 	if err := storeStamp(dir, replication.Stamp{At: max(in.newest, kernelTime()), Running: true, Protected: protected}); err != nil {
 		return err
 	}
+	_ = unix.Removexattr(dir, reasonXattr) // there is usually none
 	return syncAll(dir)
 }
 
@@ -109,6 +115,19 @@ func Reject(dir string) error {
 		return fmt.Errorf("cannot remove the attribute %s of %s: %w", stampXattr, dir, err)
 	}
 	return syncAll(dir)
+}
+
+// reasonXattr holds Inspection.Reason, in at most maxReason bytes.
+const (
+	reasonXattr = ownPrefix + "rejected"
+	maxReason   = 1024
+)
+
+// reject is Reject for an open tree. It works on a full disk, where only the reason is lost.
+func (t *Tree) reject(reason string) error {
+	t.stamper.close()
+	_ = unix.Setxattr(t.dir, reasonXattr, []byte(reason[:min(len(reason), maxReason)]), 0)
+	return Reject(t.dir)
 }
 
 // StayedProtected reports whether the files were inspected under the current write protection. For a directory that is not

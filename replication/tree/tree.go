@@ -83,6 +83,7 @@ type Tree struct {
 	limbo    limbo
 	marker   marker
 	stamper  stamper
+	watcher  *Watcher
 	times    dirty
 	unsynced unsynced
 	room     room

@@ -9,11 +9,12 @@ import (
 
 // The model of write protection and stamps (D26) for one replica, over the real replication.Stamp. The file system commits all of its
 // metadata at once. A job runs at least a second after the previous event. The model checks that a server never trusts a changed
-// replica, and never distrusts an unchanged one.
+// replica, and never distrusts an unchanged one. A job can bypass the protection while the server runs. The server then does not crash before
+// its next check, which is a documented limit.
 
 type stampDisk struct {
-	at, ctime                             int64
-	running, vouched, changed, distrusted bool
+	at, ctime                                       int64
+	running, vouched, changed, distrusted, rejected bool
 }
 
 func (d *stampDisk) stamp() *replication.Stamp {
@@ -29,24 +30,25 @@ type stampState struct {
 	cached, durable stampDisk
 	now             int64
 	protected       bool
-	step            int // of the server's start
+	unchecked       bool // the kernel has queued the event of a job
+	step            int  // of the server's start
 }
 
 const stampServing = 4
 
 func (s *stampState) start(fault string) {
 	switch d := &s.cached; {
-	case s.step == 0 && s.protected && d.vouched:
+	case s.step == 0 && s.protected && d.vouched && (!d.rejected || fault == "the protection outranks a rejection"):
 		s.step = stampServing - 1
 	case s.step == 0:
 		d.vouched = d.vouched && fault == "an old inspection counts"
 	case s.step == 1:
 		s.protected = true
 	case s.step == 2:
-		d.distrusted = d.distrusted || d.ctime > d.stamp().Limit(0, true)
+		d.distrusted = d.distrusted || d.rejected || d.ctime > d.stamp().Limit(0, true)
 	default:
 		d.renew(s.now, true)
-		d.vouched = true
+		d.vouched, d.rejected = true, false
 		s.durable = *d
 	}
 	s.step++
@@ -69,6 +71,16 @@ func (s stampState) successors(fault string) (out []stampState) {
 			d.ctime = n.now
 		})
 	}
+	when(serving, func(n *stampState, d *stampDisk) { d.ctime, d.changed, n.unchecked = n.now, true, true }) // a job bypasses the protection
+	if s.unchecked {
+		when(true, func(n *stampState, d *stampDisk) { // the periodic check, or the one before a promotion or an exit
+			if d.rejected, n.unchecked, n.step = true, false, 0; fault != "a rejection is not synced" {
+				n.durable = *d
+			}
+		})
+		when(true, func(n *stampState, d *stampDisk) { n.durable = *d })
+		return out
+	}
 	when(serving, func(n *stampState, d *stampDisk) { d.renew(n.now, false); n.step = 0 })          // exit
 	when(true, func(n *stampState, _ *stampDisk) { n.step = 0 })                                    // kill
 	when(true, func(n *stampState, d *stampDisk) { n.durable = *d })                                // commit
@@ -86,12 +98,13 @@ func (s stampState) successors(fault string) (out []stampState) {
 }
 
 func TestStampsFindExactlyTheOutsideChanges(t *testing.T) {
-	for _, fault := range []string{"", "an old inspection counts", "a write does not renew", "unprotecting always renews"} {
+	for _, fault := range []string{"", "an old inspection counts", "a write does not renew", "unprotecting always renews", "the protection outranks a rejection",
+		"a rejection is not synced"} {
 		seen, level, violated := map[stampState]bool{}, []stampState{{}}, false
 		for range 18 {
 			var next []stampState
 			for _, s := range level {
-				violated = violated || s.step == stampServing && s.cached.changed != s.cached.distrusted
+				violated = violated || s.step == stampServing && !s.unchecked && s.cached.changed != s.cached.distrusted
 				for _, n := range s.successors(fault) {
 					if !seen[n] && !violated {
 						seen[n], next = true, append(next, n)

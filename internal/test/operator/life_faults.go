@@ -200,8 +200,12 @@ func (l *life) changeFromOutside(m *machine) {
 		script = `at=$(grep -aboFm1 " $1 0" "$0"); echo changed | dd of="$0" bs=1 seek="${at%%:*}" conv=notrunc status=none`
 	}
 	if file != "" && m.host.Alive() && m.disks[0].resume == nil && !l.tampered {
-		if l.chance(60) && l.stopDaemons(m) && l.chance(70) {
+		if stop := l.chance(60); stop && l.stopDaemons(m) && l.chance(70) {
 			defer l.powerOn(m)
+		} else if !stop && len(candidates)%4 != 0 { // like a container that does not see the write protection
+			l.checkpoint() // the manual excludes a volume server that is starting, or that crashes at once
+			defer l.letRun(time.Second)
+			script = `unshare -m sh -ec 'mount --bind /srv /srv; ` + script + `' "$0" "$1"`
 		}
 		if !m.host.Alive() {
 			return

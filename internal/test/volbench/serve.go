@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -132,7 +133,17 @@ func openTree(back, mount string) (*tree.Tree, error) {
 	if err := new(tree.Inspection).Accept(back, false); err != nil { // so that the cost of the stamp is measured
 		return nil, err
 	}
-	return tree.Open(back, tree.Options{Mount: mount})
+	t, err := tree.Open(back, tree.Options{Mount: mount})
+	if err != nil {
+		return nil, err
+	}
+	w, err := tree.Watch([]*tree.Tree{t}, func(err error) { fmt.Fprintln(os.Stderr, err) })
+	go func() { // as in a volume server
+		for w.Check() == nil {
+			time.Sleep(100 * time.Millisecond)
+		}
+	}()
+	return t, err
 }
 
 // untilTerm serves until SIGTERM.
