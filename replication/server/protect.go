@@ -206,7 +206,7 @@ func (w *works) watchTrees(ctx context.Context, distrusted bool) {
 		w.h.log.Warn("only a scrub will find changes that bypass the write protection of this replica", "why", err)
 	}
 	var err error
-	if w.watcher, err = tree.Watch(w.trees, warn); err != nil {
+	if w.watcher, err = tree.Watch(w.trees, w.Fence, warn); err != nil {
 		warn(err)
 		return
 	}

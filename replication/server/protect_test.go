@@ -85,6 +85,8 @@ func TestAJobThatBypassesTheProtectionStopsTheActiveReplica(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			simulateProtected(t, func(b *testbed) {
 				b.a.bypass(script)
+				wantErr(b, b.a.watcher.Check(), "another program")
+				wantEqual(b, "accepts operations", b.a.gate() == nil, false)
 				pass(2 * probeEvery)
 				wantText(b, b.a.sent.text(kindFailed), "without going through the volume")
 				wantText(b, b.a.open().ready.Distrusted, "without going through the volume")

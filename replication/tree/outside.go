@@ -111,8 +111,8 @@ func (in *Inspection) Accept(dir string, protected bool) error {
 
 // Reject durably removes the stamp, so that the directory still counts as changed after a tree has been opened on it.
 func Reject(dir string) error {
-	if err := unix.Removexattr(dir, stampXattr); err != nil {
-		return fmt.Errorf("cannot remove the attribute %s of %s: %w", stampXattr, dir, err)
+	if err := removeStamp(dir); err != nil {
+		return err
 	}
 	return syncAll(dir)
 }
@@ -123,11 +123,12 @@ const (
 	maxReason   = 1024
 )
 
-// reject is Reject for an open tree. It works on a full disk, where only the reason is lost.
+// reject is Reject for an open tree, but does not sync. It works on a full disk, where only the reason is lost.
 func (t *Tree) reject(reason string) error {
-	t.stamper.close()
+	t.stamper.abandon()
+	err := removeStamp(t.dir)
 	_ = unix.Setxattr(t.dir, reasonXattr, []byte(reason[:min(len(reason), maxReason)]), 0)
-	return Reject(t.dir)
+	return err
 }
 
 // StayedProtected reports whether the files were inspected under the current write protection. For a directory that is not

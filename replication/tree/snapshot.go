@@ -88,6 +88,7 @@ func (t *Tree) writeSnapshot(ctx context.Context) error {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return err
 	}
+	t.watcher.mark(t.limbofd, snapshotName)
 	if err := os.WriteFile(filepath.Join(dir, reserveName), make([]byte, reserveBytes), 0o600); err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package tree
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -58,6 +59,13 @@ func storeStamp(dir string, s replication.Stamp) error {
 		b = append(b, idBytes(id)...)
 	}
 	return unix.Setxattr(dir, stampXattr, b, 0)
+}
+
+func removeStamp(dir string) error {
+	if err := unix.Removexattr(dir, stampXattr); err != nil {
+		return fmt.Errorf("cannot remove the attribute %s of %s: %w", stampXattr, dir, err)
+	}
+	return nil
 }
 
 // kernelTime is an upper bound for the ctimes that the kernel has assigned, even in a test with simulated time.
@@ -139,6 +147,13 @@ func (s *stamper) truncate(id FileID, fd int, size int64) error {
 		x.Truncating = slices.DeleteFunc(x.Truncating, func(other FileID) bool { return other == id })
 	})
 	return unix.Ftruncate(fd, size)
+}
+
+// abandon ends the renewals without a last one.
+func (s *stamper) abandon() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.current.Store(nil)
 }
 
 func (s *stamper) close() {

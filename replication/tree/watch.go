@@ -29,6 +29,7 @@ type Watcher struct {
 	fd     int
 	pid    uint32
 	trees  []*Tree
+	stop   func(reason string)
 	warn   func(error)
 	warned sync.Once
 
@@ -44,23 +45,24 @@ type Watcher struct {
 }
 
 // Watch starts to watch the trees of one replica, which must not be in use yet. The caller must call Check regularly, because the
-// kernel also queues the events of this process. warn is called once if some directories cannot be watched.
-func Watch(trees []*Tree, warn func(error)) (*Watcher, error) {
+// kernel also queues the events of this process. stop is called at the first change, before that is synced to disk.
+// warn is called once if some directories cannot be watched.
+func Watch(trees []*Tree, stop func(reason string), warn func(error)) (*Watcher, error) {
 	var host unix.Sysinfo_t
 	if err := unix.Sysinfo(&host); err != nil {
 		return nil, err
 	}
-	return watch(trees, int64(host.Totalram)*int64(host.Unit)/ramPerDirectory, warn)
+	return watch(trees, int64(host.Totalram)*int64(host.Unit)/ramPerDirectory, stop, warn)
 }
 
-func watch(trees []*Tree, limit int64, warn func(error)) (*Watcher, error) {
+func watch(trees []*Tree, limit int64, stop func(string), warn func(error)) (*Watcher, error) {
 	fd, err := unix.FanotifyInit(unix.FAN_CLOEXEC|unix.FAN_NONBLOCK|unix.FAN_REPORT_DFID_NAME|unix.FAN_UNLIMITED_QUEUE|unix.FAN_UNLIMITED_MARKS, unix.O_RDONLY)
 	if errors.Is(err, unix.EMFILE) {
 		return nil, errors.New("too many programs use fanotify; raise the sysctl fs.fanotify.max_user_groups")
 	} else if err != nil {
 		return nil, fmt.Errorf("fanotify is not available: %w", err)
 	}
-	w := &Watcher{fd: fd, pid: uint32(os.Getpid()), trees: trees, warn: warn, limit: limit, walked: make(chan struct{}), buf: make([]byte, 32<<10)}
+	w := &Watcher{fd: fd, pid: uint32(os.Getpid()), trees: trees, stop: stop, warn: warn, limit: limit, walked: make(chan struct{}), buf: make([]byte, 32<<10)}
 	for _, t := range trees {
 		t.watcher = w
 	}
@@ -71,6 +73,7 @@ func watch(trees []*Tree, limit int64, warn func(error)) (*Watcher, error) {
 				return
 			}
 		}
+		w.succeeded(errors.New("directories that were being renamed may have been missed"))
 	}()
 	return w, nil
 }
@@ -155,16 +158,26 @@ func (w *Watcher) Check() error {
 			break
 		}
 		if reason := w.foreignChange(w.buf[:n]); reason != "" {
-			w.found = errors.New(reason)
-			for _, t := range w.trees { // the job may be going on in the others
-				w.found = errors.Join(w.found, t.reject(reason))
-			}
+			w.found = w.reject(reason)
 		}
 		if n < len(w.buf)/2 { // the queue was empty
 			break
 		}
 	}
 	return w.found
+}
+
+// reject rejects all trees, because the job may be going on in the others.
+func (w *Watcher) reject(reason string) error {
+	errs := []error{errors.New(reason)}
+	for _, t := range w.trees {
+		errs = append(errs, t.reject(reason))
+	}
+	w.stop(reason)
+	for _, t := range w.trees {
+		errs = append(errs, syncAll(t.dir))
+	}
+	return errors.Join(errs...)
 }
 
 // foreignChange describes the first change by another process in a series of fanotify_event_metadata, or returns "".

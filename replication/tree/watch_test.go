@@ -24,7 +24,7 @@ func watchedTree(t *testing.T, limit int64, warn func(error)) (tr *Tree, apply f
 		unix.FanotifyMark(probe, unix.FAN_MARK_ADD, unix.FAN_CREATE, tr.rootfd, ".") != nil || unix.Close(probe) != nil {
 		t.Skip("this kernel cannot watch a tmpfs")
 	}
-	w, err := watch([]*Tree{tr}, limit, warn)
+	w, err := watch([]*Tree{tr}, limit, func(string) {}, warn)
 	ok(err)
 	t.Cleanup(w.Close)
 	<-w.Walked()

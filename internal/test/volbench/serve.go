@@ -137,7 +137,7 @@ func openTree(back, mount string) (*tree.Tree, error) {
 	if err != nil {
 		return nil, err
 	}
-	w, err := tree.Watch([]*tree.Tree{t}, func(err error) { fmt.Fprintln(os.Stderr, err) })
+	w, err := tree.Watch([]*tree.Tree{t}, func(string) {}, func(err error) { fmt.Fprintln(os.Stderr, err) })
 	go func() { // as in a volume server
 		for w.Check() == nil {
 			time.Sleep(100 * time.Millisecond)
