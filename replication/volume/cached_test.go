@@ -18,13 +18,15 @@ import (
 	"github.com/hanode/hanode/replication/volume/voltest"
 )
 
-// TestWithCachedWriters repeats tests with the open modes of kernels before 6.6. mountWith recognizes its name.
+// TestWithCachedWriters repeats tests with the open modes and the mount type of kernels before 6.6. mountWith recognizes its name.
 func TestWithCachedWriters(t *testing.T) {
 	t.Run("forced", func(t *testing.T) {
 		if !mount(t, accept(), volume.Active).CachedWriters() {
 			t.Fatal("the volume uses direct I/O, so the other subtests prove nothing")
 		}
 	})
+	t.Run("large writes", TestWhereTheKernelSplitsAWrite)
+	t.Run("abort", TestAbortEndsEverythingWithEIO)
 	t.Run("posix", TestAVolumeBehavesAsExt4Does)
 	t.Run("random operations", TestRandomOperationsAgreeWithAModelAndWithTheRecords)
 	t.Run("stores", TestStoresThroughAMappingAreRecordedInEitherOrderOfOpening)

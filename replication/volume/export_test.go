@@ -7,8 +7,10 @@ func (v *FS) SeenOnStandby() int {
 	return len(v.seen.m)
 }
 
+// PlainMount makes a volume mount as on a kernel before 6.18.
+func PlainMount(c *Config) { c.plainMount = true }
+
 var (
 	FuseblkHasSyncfs    = fuseblkHasSyncfs
-	MountPlain          = mountPlain
 	OfferedCapabilities = offeredCapabilities
 )

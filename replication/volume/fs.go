@@ -62,9 +62,11 @@ type Config struct {
 	Logger        *slog.Logger
 	// Kernel mounts the file system. nil: FUSE does.
 	Kernel func(fs fuse.RawFileSystem, mount string, o *fuse.MountOptions) (Kernel, error)
+	// plainMount makes the volume mount as on a kernel before 6.18. It is for tests.
+	plainMount bool
 }
 
-// Kernel is what a file system needs of the side that sends it requests: a *device or a *fuse.Server.
+// Kernel is what a file system needs of the side that sends it requests: a *device, or a simulation in tests.
 type Kernel interface {
 	Serve()
 	Unmount() error
@@ -196,9 +198,7 @@ func (v *FS) options() *fuse.MountOptions {
 		flags = syscall.MS_MGC_VAL
 	}
 	return &fuse.MountOptions{
-		AllowOther:               true,
 		Options:                  []string{"default_permissions"},
-		DirectMountStrict:        true,
 		DirectMountFlags:         flags,
 		FsName:                   "hanode:" + v.cfg.Service + "/" + v.cfg.Volume,
 		Name:                     name,
@@ -393,11 +393,5 @@ func (v *FS) apply(op *replication.Op, t Ticket, bulk int64) (a tree.Applied, er
 	}
 	return a, nil
 }
-
-// Init is called by the library when the kernel has said what it can do.
-func (v *FS) Init(*fuse.Server) {}
-
-// OnUnmount is called by the library after the last request.
-func (v *FS) OnUnmount() {}
 
 var _ io.Writer = lines{}

@@ -151,6 +151,9 @@ func mountWith(t *testing.T, base string, maxOpen int, log volume.Log, role volu
 			return nil
 		}}
 	cfg.CachedWriters = strings.HasPrefix(t.Name(), "TestWithCachedWriters")
+	if cfg.CachedWriters { // those kernels do not pass syncfs on either
+		volume.PlainMount(&cfg)
+	}
 	for _, c := range change {
 		c(&cfg)
 	}

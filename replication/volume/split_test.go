@@ -42,16 +42,10 @@ func TestWhereTheKernelSplitsAWrite(t *testing.T) {
 	log := &writeSizes{sizes: make(chan int, 1024)}
 	m := mount(t, log, volume.Active)
 	page := os.Getpagesize()
-	for _, c := range []struct{ offset, size, first int }{{page - 1, 1<<20 - page, 1<<20 - page}, {0, 3 << 20, 1 << 20}, {48, 1 << 20, 1<<20 - 48}} {
+	for _, c := range []struct{ offset, size int }{{page - 1, 1<<20 - page}, {0, 3 << 20}, {48, 1 << 20}} {
 		run(t, "write-from-offset", m.dir, strconv.Itoa(c.offset), strconv.Itoa(c.size))
-		most := 1 << 20
-		if m.NoSyncfs() == "" {
-			c.first, most = 512<<10, 512<<10
-		}
-		if got := <-log.sizes; got < c.first || got > most {
-			t.Errorf("%+v: the first operation has %d bytes", c, got)
-		} else {
-			t.Logf("%+v: the first operation has %d bytes", c, got)
+		if got := <-log.sizes; got != 512<<10 {
+			t.Errorf("%+v: the first operation has %d bytes, want 512 KiB", c, got)
 		}
 		for len(log.sizes) > 0 {
 			<-log.sizes

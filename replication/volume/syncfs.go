@@ -41,27 +41,13 @@ func (v *FS) mount(o *fuse.MountOptions) (Kernel, error) {
 	}
 	v.noSyncfs = err.Error()
 	v.logger.Info("sync and syncfs have no effect on this volume; use fsync", "why", err)
-	return mountPlain(v, v.cfg.Mount, o)
-}
-
-// mountPlain mounts through the library, which opens /dev/fuse without O_CLOEXEC. An image helper
-// that inherited the descriptor would keep the connection alive after the server was killed, and wait for it forever.
-func mountPlain(fs fuse.RawFileSystem, point string, o *fuse.MountOptions) (Kernel, error) {
-	server, err := fuse.NewServer(fs, point, o)
-	if err != nil {
-		return nil, err
-	}
-	open, _ := os.ReadDir("/proc/self/fd") // no child process can be started without /proc
-	for _, entry := range open {
-		target, _ := os.Readlink("/proc/self/fd/" + entry.Name())
-		if fd, err := strconv.Atoi(entry.Name()); err == nil && target == "/dev/fuse" {
-			unix.CloseOnExec(fd)
-		}
-	}
-	return server, nil
+	return v.mountDevice("fuse", o.FsName, o)
 }
 
 func (v *FS) mountWithSyncfs(o fuse.MountOptions) (*device, error) {
+	if v.cfg.plainMount {
+		return nil, errors.New("a test has disabled it")
+	}
 	if offeredCapabilities()&capSyncfs != 0 {
 		o.ExtraCapabilities |= capSyncfs
 		return v.mountDevice("fuse", o.FsName, &o)

@@ -201,7 +201,7 @@ func TestKernelsThatPassSyncfsOnAreRecognized(t *testing.T) {
 func TestAChildProcessDoesNotInheritTheConnection(t *testing.T) {
 	for name, config := range map[string]func(*volume.Config){
 		"this kernel":       func(*volume.Config) {},
-		"before Linux 6.18": func(c *volume.Config) { c.Kernel = volume.MountPlain },
+		"before Linux 6.18": volume.PlainMount,
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := mount(t, accept(), volume.Active, config)

@@ -17,7 +17,7 @@ import (
 var kernelSuites = []struct{ pkg, run string }{
 	{"netid/gate", "TestTheVIPIsShutUntil|TestNftablesCovers|TestTheGateGetsAhead|TestTheProgramOfTheOther|TestChangedTables|TestAnUndisturbed"},
 	{"replication/volume", "TestDatabases|TestAFenced|TestAnOpenDuring|TestAWriteIntoADirty|TestAVolumeBehaves|TestRandomOperations|TestStoresThrough|TestNothingIsSeen|" +
-		"TestWhoReadsBeside|TestWhoFollows|TestAbortEnds|TestWhatMakesThingsDurable"},
+		"TestWhoReadsBeside|TestWhoFollows|TestAbortEnds|TestWhatMakesThingsDurable|TestWhereTheKernelSplits"},
 	{"internal/base/cgroup", "."},
 }
 
