@@ -33,6 +33,7 @@ func TestWithCachedWriters(t *testing.T) {
 	t.Run("write-only descriptors keep D3", TestNothingIsSeenBeforeTheLogHasLetItGo)
 	t.Run("direct writer", TestWhoReadsBesideADirectWriterGetsWhatWasWrittenLast)
 	t.Run("growing file", TestWhoFollowsAGrowingFileReadsOnlyWhatWasAppended)
+	t.Run("size after an append", TestTheKernelHasTheNewSizeBeforeAnAttributeReplyReportsIt)
 	t.Run("asynchronous writes", TestManyAsynchronousWritesBesideAReaderEnd)
 	t.Run("databases", TestDatabasesThatMapTheirFilesWork)
 	t.Run("fenced", TestAFencedVolumeAcknowledgesNoMappedOrCachedWrite)

@@ -37,7 +37,7 @@ func (v *FS) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fu
 		_, err = v.commitInTurn(n, op)
 	} else {
 		v.flushMapped(h, op.Off, int64(len(data)))
-		_, err = v.commitData(n, op)
+		_, err = v.commitData(n, op, in.Flags&syscall.O_DIRECT == 0 && len(data) > 0)
 	}
 	op.Data = nil
 	if err != nil {
@@ -57,13 +57,17 @@ func (v *FS) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fu
 }
 
 // commitData takes an operation on the content of n through gate, log and tree, and what it made old out of the kernel's cache.
-func (v *FS) commitData(n *node, op *replication.Op) (tree.Applied, error) {
+// blocking is true for a write that the kernel cannot have sent asynchronously.
+func (v *FS) commitData(n *node, op *replication.Op, blocking bool) (tree.Applied, error) {
 	v.slow(op)
 	end := op.Off + max(op.Len, int64(len(op.Data)))
 	grows := v.beginGrowth(n)
 	a, err := v.commitInTurn(n, op)
 	v.dropPages(n, op.Off, end) // also after an error: it may be half done
 	if grows {
+		if blocking && err == nil {
+			v.raiseSize(n, end, op.Data[len(op.Data)-1:])
+		}
 		v.endGrowth(n, end)
 	}
 	return a, err
@@ -160,7 +164,7 @@ func (v *FS) Fallocate(_ <-chan struct{}, in *fuse.FallocateIn) fuse.Status {
 		return fuse.EINVAL
 	}
 	op := &replication.Op{Kind: replication.Fallocate, ID: h.node.id, Flags: in.Mode, Off: int64(in.Offset), Len: int64(in.Length)}
-	if _, err := v.commitData(h.node, op); err != nil {
+	if _, err := v.commitData(h.node, op, false); err != nil {
 		return gone(err)
 	}
 	v.stats.Changes.Add(1)

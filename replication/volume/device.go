@@ -161,6 +161,21 @@ func (d *device) InodeNotify(node uint64, off, length int64) fuse.Status {
 	for _, field := range [...]uint64{node, uint64(off), uint64(length)} {
 		b = binary.NativeEndian.AppendUint64(b, field)
 	}
+	return d.notify(b)
+}
+
+// store copies data into the page cache. Unless data is empty, it first raises the kernel's size of the file to the end of data.
+func (d *device) store(node uint64, off int64, data []byte) fuse.Status {
+	const notifyStore = 4
+	b := appendHeader(make([]byte, 0, 48), 24+len(data), notifyStore, 0)
+	b = binary.NativeEndian.AppendUint64(b, node)
+	b = binary.NativeEndian.AppendUint64(b, uint64(off))
+	b = binary.NativeEndian.AppendUint32(b, uint32(len(data)))
+	b = binary.NativeEndian.AppendUint32(b, 0) // padding
+	return d.notify(append(b, data...))
+}
+
+func (d *device) notify(b []byte) fuse.Status {
 	d.closing.RLock()
 	defer d.closing.RUnlock()
 	_, err := unix.Write(d.fd, b)

@@ -15,6 +15,9 @@ import (
 //
 // A page that holds the end of the file has zeros behind it. Nobody may learn the new size while such a page is there: the answers that tell a size
 // give the old one until the pages have gone.
+//
+// One race remains. filemap_read takes a page and then reads the size. A reader that is preempted in between, while a
+// write drops that page and raises the size, copies the zeros. No notification reaches a page that has left the cache.
 type pages struct {
 	state   atomic.Uint32
 	writers atomic.Int32 // handles that write through the cache, see cached.go
@@ -22,6 +25,7 @@ type pages struct {
 	cached  int          // handles that read through the cache
 	growth  int          // writes between their application and the end of their pages
 	shown   int64        // the size that may be told while growth > 0
+	raising int          // calls of raiseSize in progress
 }
 
 // What may be in the cache.
@@ -64,6 +68,28 @@ func (v *FS) beginGrowth(n *node) bool {
 	return true
 }
 
+// raiseSize gives the kernel the size after a write, before an attribute reply can. A kernel that learns a size from such
+// a reply zeroes its cache beyond that size without the inode lock (fuse_change_attributes). That can erase what the next
+// write has appended. Storing the last byte of the write raises the size without this effect.
+//
+// The write must be synchronous: the kernel then holds the inode lock, and the write occupies no background request.
+func (v *FS) raiseSize(n *node, end int64, last []byte) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	d, mounted := v.server.(*device)
+	if !mounted || end <= n.pages.shown || n.pages.cached == 0 || n.pages.state.Load() == pagesNone {
+		return
+	}
+	n.pages.raising++
+	n.mu.Unlock() // the page may be locked for a write-back, which needs n.mu
+	d.store(uint64(n.id), end-1, last)
+	d.InodeNotify(uint64(n.id), end-1, 1) // a partly filled page makes the race described at pages much more likely
+	n.mu.Lock()
+	n.pages.shown = max(n.pages.shown, end)
+	n.pages.raising--
+	n.turn.Broadcast()
+}
+
 func (v *FS) endGrowth(n *node, end int64) {
 	n.mu.Lock()
 	n.pages.shown = max(n.pages.shown, end)
@@ -83,6 +109,9 @@ func (v *FS) toldSize(id replication.FileID, size uint64) uint64 {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	for n.pages.raising > 0 { // the kernel may have either size
+		n.turn.Wait()
+	}
 	if n.pages.growth > 0 {
 		return min(size, uint64(n.pages.shown))
 	}

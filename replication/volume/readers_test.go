@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strconv"
@@ -53,6 +54,31 @@ func TestWhoFollowsAGrowingFileReadsOnlyWhatWasAppended(t *testing.T) {
 		for _, first := range []string{"reader", "writer", "each line"} {
 			t.Run(access+", "+first+" first", func(t *testing.T) { run(t, "follow", m.dir, access, first) })
 		}
+	}
+}
+
+// An attribute reply that changes the kernel's size can zero later appends in the cache (see raiseSize).
+// The append is stopped in its sync, when it has been applied but not answered.
+func TestTheKernelHasTheNewSizeBeforeAnAttributeReplyReportsIt(t *testing.T) {
+	log := &stuckSync{entered: make(chan struct{}, 1), result: make(chan error)}
+	m := mount(t, log, volume.Active)
+	release := sync.OnceFunc(func() { close(log.result) })
+	defer release()
+	sh(t, m.dir, "echo one >$D/f")
+	eventually(t, "nothing is open", func() bool { return m.Handles() == 0 })
+	follower := exec.Command("sh", "-ec", `exec <"$0"; cat; echo two | dd of="$0" oflag=append,dsync conv=notrunc status=none; cat`, m.dir+"/f")
+	out := new(output)
+	follower.Stdout, follower.Stderr = out, out
+	if err := follower.Start(); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the append is applied", func() bool { return len(log.entered) > 0 && m.Stats().Writes.Load() == 2 })
+	if got := sh(t, m.dir, "stat --cached=always -c %s $D/f; stat --cached=never -c %s $D/f"); got != "8\n8\n" {
+		t.Errorf("the kernel and the server have the sizes %q, want 8 for both", got)
+	}
+	release()
+	if err := finishes(t, "the follower", follower); err != nil || out.String() != "one\ntwo\n" {
+		t.Errorf("the follower read %q: %v", out, err)
 	}
 }
 

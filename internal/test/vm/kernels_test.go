@@ -17,7 +17,7 @@ import (
 var kernelSuites = []struct{ pkg, run string }{
 	{"netid/gate", "TestTheVIPIsShutUntil|TestNftablesCovers|TestTheGateGetsAhead|TestTheProgramOfTheOther|TestChangedTables|TestAnUndisturbed"},
 	{"replication/volume", "TestDatabases|TestAFenced|TestAnOpenDuring|TestAWriteIntoADirty|TestAVolumeBehaves|TestRandomOperations|TestStoresThrough|TestNothingIsSeen|" +
-		"TestWhoReadsBeside|TestWhoFollows|TestAbortEnds|TestWhatMakesThingsDurable|TestWhereTheKernelSplits"},
+		"TestWhoReadsBeside|TestWhoFollows|TestAbortEnds|TestWhatMakesThingsDurable|TestWhereTheKernelSplits|TestTheKernelHasTheNewSize"},
 	{"internal/base/cgroup", "."},
 }
 
