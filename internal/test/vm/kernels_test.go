@@ -136,6 +136,12 @@ func singleNode(t *testing.T, m *Machine, version string) {
 			return err
 		})
 	}
+	m.Run(t, "hanode alarm list > alarms; ! grep replica-distrusted alarms")
+	m.Run(t, "unshare -m sh -ec 'mount --bind /srv /srv; echo changed > /srv/.hanode-data/tree/x'")
+	Await(t, patience, "an alarm about the outside change", func() error {
+		_, err := m.Try(time.Minute, "hanode alarm list | grep replica-distrusted")
+		return err
+	})
 }
 
 // withLibraries returns the paths of programs of this machine and of their shared libraries, except the C library.
