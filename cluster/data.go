@@ -61,6 +61,9 @@ type Facts struct {
 	Archived bool          `json:"archived,omitempty"` // the service has a rewind block, so its replicas may receive a patch
 	Bulk     bool          `json:"bulk,omitempty"`     // no member can be downgraded to a version that cannot read detached records (D18)
 
+	LeaveFree bool  `json:"leave_free,omitempty"` // an archive or a rewind needs the free space on the journal's disk
+	MinFree   int64 `json:"min_free,omitempty"`   // of the rewind block; 0: a tenth of the file system
+
 	Away     bool    `json:"away,omitempty"`      // this site has released the ticket, or the other site holds it
 	Source   *Source `json:"source,omitempty"`    // what the other site's log says; the daemon adds it while Away
 	HoldFrom Instant `json:"hold_from,omitempty"` // new writes wait from then on; 0: never

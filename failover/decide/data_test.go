@@ -38,7 +38,7 @@ func TestFactsAreToldOncePerChange(t *testing.T) {
 		t.Error("the same facts count as a change")
 	}
 	// What the spec says is told with the spec, and the time of the log is no news.
-	silent := []string{"ResyncRate", "Compress", "MaxLag", "DiskHung", "Archived", "LogTime"}
+	silent := []string{"ResyncRate", "Compress", "MaxLag", "DiskHung", "Archived", "LeaveFree", "MinFree", "LogTime"}
 	for _, part := range []func(*Facts) reflect.Value{func(g *Facts) reflect.Value { return reflect.ValueOf(g).Elem() }, func(g *Facts) reflect.Value { return reflect.ValueOf(&g.Facts).Elem() }} {
 		for i := range part(f).NumField() {
 			g := facts()

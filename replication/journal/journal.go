@@ -92,6 +92,9 @@ type Journal struct {
 	fs  FS
 	lim Limits
 
+	softLimit func() int64 // see LeaveFree
+	attempts  int          // to add the next segment; guarded by wmu
+
 	wmu     sync.Mutex // held by whoever appends, cuts or resets
 	head    []byte     // of the frame that is being written
 	vec     [][]byte
@@ -308,6 +311,9 @@ func (j *Journal) append(first uint64, last cluster.Position, parts ...[]byte) e
 
 // rotate goes on in the next segment. wmu is held.
 func (j *Journal) rotate() (*segment, error) {
+	if j.awaitsReuse() {
+		return nil, fmt.Errorf("cannot add a segment to the journal of %s: disk space is low: %w", j.lim.Service, ErrFull)
+	}
 	j.mu.Lock()
 	held, most := int64(len(j.segs)+1)*j.lim.Segment, max(j.lim.Max, 2*j.lim.Segment)+j.more+j.keep.bytes
 	j.mu.Unlock()
@@ -332,7 +338,7 @@ func (j *Journal) rotate() (*segment, error) {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.segs = append(j.segs, s)
+	j.segs, j.attempts = append(j.segs, s), 0
 	return s, nil
 }
 

@@ -51,3 +51,40 @@ func TestWhatIsKeptGivesWayOnAFullDisk(t *testing.T) {
 	after.Room(100 * small.Segment)
 	must(t, s.find(after))
 }
+
+func TestTheJournalLeavesSpaceFree(t *testing.T) {
+	s := newScene(t, faultfs.New(1))
+	files := func() int64 { return int64(len(s.j.segs) + len(s.j.spares) + len(s.j.free)) }
+	limit, peak := int64(5), int64(0)
+	s.j.LeaveFree(func() int64 {
+		peak = max(peak, files())
+		return (limit - files()) * small.Segment
+	})
+	s.j.Keep(0, 1<<40)
+	if s.fill(t, 3*small.Size); peak != limit {
+		t.Errorf("the journal grew to %d segments, want %d", peak, limit)
+	}
+	if s.j.wantsSpare() {
+		t.Error("a spare segment would exceed the limit")
+	}
+	for _, c := range []struct{ limit, want int64 }{{12, 12}, {4, 4}, {0, 3}} {
+		limit = c.limit
+		if s.fill(t, 2*small.Size); files() != c.want {
+			t.Errorf("with space for %d segments, the journal has %d, want %d", limit, files(), c.want)
+		}
+	}
+
+	// Records that are not applied stay, and writes continue.
+	applied := s.j.Applied()
+	for refused := 0; files() < 8; {
+		if err := s.append(2, 1500); err == nil {
+			refused = 0
+		} else if refused++; !errors.Is(err, ErrFull) || refused > mostRefusals {
+			t.Fatalf("attempt %d: %v", refused, err)
+		}
+		must(t, s.release(s.is.last()))
+	}
+	if s.j.First() > applied+1 {
+		t.Errorf("the journal starts at %d, but only %d is applied", s.j.First(), applied)
+	}
+}

@@ -2,6 +2,8 @@ package journal
 
 import (
 	"errors"
+	"math"
+	"slices"
 	"syscall"
 )
 
@@ -47,5 +49,39 @@ func (j *Journal) keepFile(s *segment) bool {
 	j.free = append(j.free, s)
 	j.mu.Unlock()
 	_, _ = j.make(true) // else the file is used as it is, or removed by the next Open
+	return true
+}
+
+// mostRefusals is how many Appends in a row may fail for the sake of LeaveFree. The caller makes a checkpoint after each.
+const mostRefusals = 10
+
+// LeaveFree gives the journal a soft limit. headroom returns by how many bytes it may grow, or should shrink if that is negative.
+// At the limit, Append returns ErrFull so that the caller releases a segment for reuse. If that does not help, the journal grows anyway.
+// LeaveFree must be called before the journal is used concurrently.
+func (j *Journal) LeaveFree(headroom func() int64) { j.softLimit = headroom }
+
+// headroom may ask the file system, so mu is not held.
+func (j *Journal) headroom() int64 {
+	if j.softLimit == nil {
+		return math.MaxInt64
+	}
+	return j.softLimit()
+}
+
+// mayMake reports whether another segment can be made within the soft limit. mu is held.
+func (j *Journal) mayMake(headroom int64) bool {
+	return headroom >= j.lim.Segment || slices.ContainsFunc(j.free, func(s *segment) bool { return s.size == j.lim.Segment })
+}
+
+// awaitsReuse reports whether this attempt to add a segment should fail, and then lets Release free one. wmu is held.
+func (j *Journal) awaitsReuse() bool {
+	headroom := j.headroom()
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.attempts++
+	if j.attempts > mostRefusals || len(j.segs) < 2 || len(j.spares) > 0 || j.making || j.mayMake(headroom) {
+		return false
+	}
+	j.tight = true
 	return true
 }

@@ -55,13 +55,14 @@ func (j *Journal) Run(ctx context.Context) error {
 }
 
 func (j *Journal) wantsSpare() bool {
+	headroom := j.headroom()
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	want := 1
 	if j.lim.Size >= 8*j.lim.Segment {
 		want = 2
 	}
-	return len(j.spares) < want && j.broken == nil
+	return len(j.spares) < want && j.broken == nil && j.mayMake(headroom)
 }
 
 // take returns a segment for use.
@@ -216,26 +217,27 @@ func warm(f disk.File, size int64) error {
 }
 
 // Release lets segments go whose records are all at or before upto and the checkpoint before the last one, oldest first, as long as the journal is larger than Limits.Size,
-// or the disk had no room for another one. See also Keep.
+// or the disk had no room for another one. See also Keep and LeaveFree.
 func (j *Journal) Release(upto uint64) error {
 	j.ckmu.Lock()
 	defer j.ckmu.Unlock()
+	excess := max(-j.headroom(), 0)
 	for {
 		j.mu.Lock()
 		if j.broken != nil {
 			defer j.mu.Unlock()
 			return j.broken
 		}
-		s := j.segs[0]
+		s, shrink := j.segs[0], excess > 0 && len(j.segs) > 2
 		if int64(len(j.segs))*j.lim.Segment <= j.lim.Max+j.keep.bytes {
 			j.more = 0
 		}
-		if len(j.segs) < 2 || int64(len(j.segs)+len(j.spares))*j.lim.Segment <= j.lim.Size && !j.tight || j.segs[1].base.Seq > min(upto, j.slots.before) || j.syncing && s.dirty {
+		if len(j.segs) < 2 || int64(len(j.segs)+len(j.spares))*j.lim.Segment <= j.lim.Size && !j.tight && !shrink || j.segs[1].base.Seq > min(upto, j.slots.before) || j.syncing && s.dirty {
 			j.keep.bytes = min(j.keep.bytes, j.oversize())
 			j.mu.Unlock()
 			return nil
 		}
-		if j.keepsOldest() {
+		if !shrink && j.keepsOldest() {
 			j.keep.bytes = j.oversize()
 			j.mu.Unlock()
 			return nil
@@ -247,6 +249,7 @@ func (j *Journal) Release(upto uint64) error {
 		}
 		j.mu.Unlock()
 		if !again {
+			excess -= s.size
 			if err := j.remove(s); err != nil {
 				return fmt.Errorf("cannot release a journal segment: %w", err)
 			}

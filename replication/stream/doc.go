@@ -48,6 +48,8 @@ import (
 	"log/slog"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/insync"
@@ -72,6 +74,7 @@ type Tree interface {
 	Count() int // inodes, including the root
 	MaxID() replication.FileID
 	SetIDBase(replication.FileID)
+	Statfs() (unix.Statfs_t, error)
 }
 
 // Volume is one volume of the service; records carry its place in Config.Volumes, from 1.

@@ -1,10 +1,13 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -27,6 +30,23 @@ type ownDisk struct {
 	bulk          bulkPath
 	recent        recent
 	numbered      uint64 // the checkpoint at which the serial number was last raised
+
+	leaveFree atomic.Bool // see cluster.Facts
+	minFree   atomic.Int64
+}
+
+// headroom is the journal's soft limit: it leaves three quarters of min_free. An archive gives up ordinary restore points
+// below min_free, and protected ones below half of it, so the journal's old records rank between the two.
+func (d *ownDisk) headroom() int64 {
+	if !d.leaveFree.Load() {
+		return math.MaxInt64
+	}
+	fs, err := d.cfg.Volumes[0].Tree.Statfs()
+	if err != nil {
+		return math.MaxInt64
+	}
+	minFree := cmp.Or(d.minFree.Load(), int64(fs.Blocks)*fs.Bsize/10)
+	return int64(fs.Bavail)*fs.Bsize - minFree/4*3
 }
 
 // store changes the durable state. Not with mu held.

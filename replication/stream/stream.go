@@ -58,6 +58,7 @@ func New(c Config) (*Stream, error) {
 	run.whole = s
 	run.disk = ownDisk{copyRun: run, state: c.State, inTrees: s.inTrees}
 	run.disk.bulk.behind, run.disk.bulk.use = make(chan struct{}, 1), s.bulkUse
+	c.Journal.LeaveFree(run.disk.headroom)
 	run.disk.state.History = c.State.History.Cut(last)
 	s.copy = newStandbyCopy(run, last)
 	s.log, s.followers = newActiveLog(run, last), newFollowers(run, last)
@@ -168,6 +169,8 @@ func (s *Stream) SetFacts(f insync.Facts) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.disk.minFree.Store(f.MinFree)
+	s.disk.leaveFree.Store(f.LeaveFree)
 	wasAway := s.away != nil
 	if s.copy.setFactsLocked(&f); wasAway && s.away == nil {
 		s.copy.tries.Begun() // a failure to follow the other site must not count against a promotion

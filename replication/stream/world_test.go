@@ -76,6 +76,7 @@ func (t *memTree) Sync() error                    { return nil }
 func (t *memTree) Count() int                     { return 1 }
 func (t *memTree) MaxID() replication.FileID      { return t.max }
 func (t *memTree) SetIDBase(b replication.FileID) { t.max = b }
+func (t *memTree) Statfs() (unix.Statfs_t, error) { return unix.Statfs_t{}, nil }
 func (t *memTree) mark(settled bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

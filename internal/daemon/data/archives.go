@@ -112,6 +112,14 @@ const (
 	gapAlarmAfter = 30 * time.Second
 )
 
+// addArchiveFacts adds what the volume server needs from the rewind block. It runs on the loop, so it cannot examine the file system of dir.
+func (v *Copy) addArchiveFacts(f *cluster.Facts) {
+	if s := v.Spec(); s.Rewind != nil {
+		f.Archived, f.MinFree = true, s.Rewind.MinFree
+		f.LeaveFree = f.Rewind.InPlace || s.Rewind.Dir == "" && s.ArchivesOn(v.Dir.Identity.Name)
+	}
+}
+
 // archiveKeeper supervises the recorder of one service.
 type archiveKeeper struct {
 	*World

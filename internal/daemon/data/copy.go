@@ -146,7 +146,7 @@ func (v *Copy) wireFacts() cluster.Facts {
 	if v.Spec().DetectsFast() {
 		f.DiskHung = cluster.FastDiskHung
 	}
-	f.Archived = v.Spec().Rewind != nil
+	v.addArchiveFacts(&f)
 	f.MaxLag = cluster.SharedMaxLag(atWork(v.Spec(), v.terms))
 	f.Compress = cluster.SharedCompress(v.Spec().Volumes)
 	return f

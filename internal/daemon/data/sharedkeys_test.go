@@ -25,13 +25,30 @@ func TestTheLimitsOfASecondVolumeReachTheVolumeServerAndTheRecorder(t *testing.T
 		t.Fatal(diagnostics)
 	}
 	v := New(Config{Spec: func() *cluster.ServiceSpec { return s.Service("db") }})
+	dir := &member.Dir{Path: t.TempDir()}
+	dir.Identity.Name = "a"
+	v.Dir = dir
 	if got := v.wireFacts().ResyncRate; got != 1<<20 {
 		t.Errorf("the volume server resyncs at %d bytes/s", got)
 	}
-	dir := &member.Dir{Path: t.TempDir()}
-	dir.Identity.Name = "a"
 	k := archiveKeeper{World: &World{Dir: dir}, service: "db", spec: s.Service("db")}
 	if cfg, _ := k.config(); cfg.Limits.ReadRate != 1<<20 || cfg.Limits.Scrub != 24*time.Hour {
 		t.Errorf("the recorder has the limits %+v", cfg.Limits)
+	}
+}
+
+func TestTheJournalLeavesSpaceOnlyWhereItIsNeeded(t *testing.T) {
+	for _, c := range []struct {
+		node, dir     string
+		inPlace, want bool
+	}{{"a", "", false, true}, {"a", "/archive", false, false}, {"b", "", false, false}, {"b", "", true, true}} {
+		s := &cluster.ServiceSpec{Nodes: []string{"a", "b"}, Volumes: make([]cluster.VolumeSpec, 1),
+			Rewind: &cluster.RewindSpec{Nodes: []string{"a"}, Dir: c.dir, MinFree: 1 << 20}}
+		v := New(Config{Spec: func() *cluster.ServiceSpec { return s }})
+		dir := &member.Dir{Path: t.TempDir()}
+		dir.Identity.Name, v.Dir, v.facts.Rewind.InPlace = c.node, dir, c.inPlace
+		if f := v.wireFacts(); f.LeaveFree != c.want || f.MinFree != 1<<20 {
+			t.Errorf("%+v: LeaveFree is %v, and MinFree is %d", c, f.LeaveFree, f.MinFree)
+		}
 	}
 }

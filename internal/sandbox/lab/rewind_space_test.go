@@ -24,6 +24,10 @@ type tightDisk struct {
 }
 
 func openTightDisk(t *testing.T, files, kib int, rewind string) *tightDisk {
+	return openTightDiskWithJournal(t, files, kib, rewind, "16MiB")
+}
+
+func openTightDiskWithJournal(t *testing.T, files, kib int, rewind, journalSize string) *tightDisk {
 	if os.Getenv("HANODE_REWIND_SPACE") == "" {
 		t.Skip("run make suite NAME=rewind-space")
 	}
@@ -44,7 +48,7 @@ service "db" {
   nodes = ["a", "b"]
   volume "data" {
     path = "/srv/db"
-    journal_size = "16MiB"
+    journal_size = "`+journalSize+`"
   }
   rewind {`+rewind+"}\n}\n", nodeA, nodeB)
 	o.protects("db")
@@ -169,4 +173,18 @@ func TestTightDiskKeepsThePromisedUndo(t *testing.T) {
 	o.tells(nodeA, "hanode rewind to db before-rewind-1 --yes", api.ExitRefused, "--no-undo")
 	o.types(nodeA, "hanode rewind to db before-rewind-1 --yes --no-undo")
 	o.has(bad)
+}
+
+func TestTightDiskJournalDoesNotDisplaceABookmark(t *testing.T) {
+	o := openTightDiskWithJournal(t, 4, 20<<10, "", "256MiB")
+	o.types(nodeA, "hanode rewind mark db good")
+	for range 3 {
+		o.overwrites()
+	}
+	o.protects("db")
+	o.types(nodeA, "hanode rewind to db good --no-undo --yes")
+	o.has(o.good)
+	for _, host := range []string{nodeA, nodeB} {
+		o.types(host, "hanode rewind open db good")
+	}
 }
