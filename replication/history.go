@@ -9,7 +9,8 @@ type Turn struct {
 	First uint64             `json:"first"`
 	ID    TurnID             `json:"id,omitempty"`
 	Promise
-	// NewVolumes names the volumes that began empty or adopted in this turn, separated by spaces.
+	// NewVolumes names the volumes that began empty or adopted in this turn, separated by spaces. In addition, it has "+name"
+	// for each volume that was added with files (loss.NameVolumes).
 	NewVolumes string `json:"new_volumes,omitempty"`
 }
 

@@ -65,7 +65,7 @@ func NeedsNewGrant(f *cluster.Facts, openedIn cluster.Epoch) bool {
 
 // WhyHeld returns why a replica must not be overwritten with the data of a source, or "" if it may be. For forced, see Follow.
 func WhyHeld(r, source Replica, forced cluster.Epoch) string {
-	replaced := replacedVolume(&r, &source)
+	replaced, received := replacedVolume(&r, &source), receivedVolume(&r, &source)
 	switch {
 	case r.Released, !r.Usable() && r.Damaged == nil && r.Reached.Seq == 0: // a repair has already passed the gate
 		return ""
@@ -75,6 +75,8 @@ func WhyHeld(r, source Replica, forced cluster.Epoch) string {
 		return "it is damaged, and may have writes that the active node does not have"
 	case replaced != "":
 		return "it has the files of an earlier volume " + replaced + ", which was removed and then added again without them"
+	case received != "":
+		return "the active node never received the files with which volume " + received + " was added"
 	case r.Damaged != nil && len(r.Adopted) == 0:
 		return ""
 	}
@@ -106,6 +108,32 @@ func replacedVolume(r, source *Replica) string {
 	own := append(r.History.NewVolumesAfter(fork), unshared(r, fork)...)
 	for _, name := range source.History.NewVolumesAfter(fork) {
 		if fork > 0 && slices.Contains(r.Filled, name) && !slices.Contains(own, name) {
+			return name
+		}
+	}
+	return ""
+}
+
+// withFiles precedes the name of a volume in Turn.NewVolumes if it was added with files that no operation has created.
+const withFiles = "+"
+
+// NameVolumes returns Turn.NewVolumes for the promotion of r. fresh lists the volumes that begin empty or adopted.
+func NameVolumes(r Replica, fresh []string) string {
+	names := slices.Clone(fresh)
+	if r.Position.Seq > 0 { // a replica without the first turn shares no history anyway
+		for _, name := range unshared(&r, r.Position.Seq) {
+			names = append(names, withFiles+name)
+		}
+	}
+	return strings.Join(names, " ")
+}
+
+// receivedVolume returns a volume that was added with files in a turn that r has and the source does not. A divergent set cannot save
+// those files. Replica.Adopted protects them only on the node that added them, and only until its next resync.
+func receivedVolume(r, source *Replica) string {
+	fork, _ := Shared(r, source)
+	for _, name := range r.Filled {
+		if fork > 0 && slices.Contains(r.History.NewVolumesAfter(fork), withFiles+name) && !slices.Contains(unshared(r, fork), name) {
 			return name
 		}
 	}

@@ -87,6 +87,32 @@ func TestAnOldActiveIsHeldWhenItsTailDoesNotFitIntoADivergentSet(t *testing.T) {
 	g.sameTrees(1, 2)
 }
 
+func TestAReplicaThatReceivedAdoptedFilesIsHeldIfItsSourceDidNot(t *testing.T) {
+	g := newGroup(t, 3)
+	a, b := g.nodes[0], g.nodes[1]
+	g.lead(1)
+	g.awaitInSync(1, 2, 3)
+	g.cutBetween(1, 3, true)
+	name := a.s.cfg.Volumes[0].Name
+	a.stop()
+	st, err := journal.LoadState(disk.OS{}, a.dir, "c")
+	st.Volumes, st.Changes = []journal.Volume{{Name: name}}, journal.VolumeChanges{{Epoch: st.Epoch, Adopted: []string{name}, New: []string{name}}}
+	if err != nil || journal.StoreState(disk.OS{}, a.dir, st) != nil {
+		t.Fatal("the adoption is not stored", err)
+	}
+	a.tree.Files[7] = "adopted"
+	a.start()
+	g.lead(1)
+	g.awaitInSync(1, 2)
+	g.sameTrees(1, 2)
+	a.stop()
+	g.forceTo(3)
+	eventually(t, "node 2 is held or overwritten", func() bool { return b.s.Status().Apart != "" || len(b.tree.copy()) == 0 })
+	if why := b.s.Status().Apart; !strings.Contains(why, "with which volume "+name+" was added") {
+		t.Errorf("node 2 has the files %v, and the reason for its hold is %q", b.tree.copy(), why)
+	}
+}
+
 func TestAnOldActiveWhoseTailFitsFollowsAutomatically(t *testing.T) {
 	g, a, _ := writeAlone(t, false)
 	a.stop()

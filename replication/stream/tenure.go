@@ -6,12 +6,12 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/insync"
 	"github.com/hanode/hanode/replication/journal"
+	"github.com/hanode/hanode/replication/loss"
 )
 
 // Lead makes this copy the active's in the epoch that the facts name: the tail of the journal is applied, epoch and generation are made durable,
@@ -71,7 +71,8 @@ func (s *Stream) ready(epoch cluster.Epoch) error {
 	turn := s.cfg.newTurn(cluster.Position{Epoch: epoch, Gen: gen, Seq: last + 1})
 	turn.Inherited, turn.Altered = inherited, altered
 	err = s.disk.store(func(st *journal.State) {
-		turn.NewVolumes = strings.Join(st.Changes.NewAfter(st.History.Last(last).Epoch), " ")
+		at := st.History.Last(last)
+		turn.NewVolumes = loss.NameVolumes(st.Describe(0, at), st.Changes.NewAfter(at.Epoch))
 		st.Epoch, st.Gen, st.NextID, st.Clean = epoch, gen, base, false
 		if dirty || st.UncleanAt > last { // a rollback can leave it beyond the journal
 			st.UncleanAt = last + 1

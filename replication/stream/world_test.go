@@ -73,7 +73,7 @@ func (t *memTree) Settle() error                  { t.mark(true); return nil }
 func (t *memTree) Unsettle()                      { t.mark(false) }
 func (t *memTree) InLimbo() []replication.FileID  { return nil }
 func (t *memTree) Sync() error                    { return nil }
-func (t *memTree) Count() int                     { return 1 }
+func (t *memTree) Count() int                     { return 1 + len(t.copy()) }
 func (t *memTree) MaxID() replication.FileID      { return t.max }
 func (t *memTree) SetIDBase(b replication.FileID) { t.max = b }
 func (t *memTree) Statfs() (unix.Statfs_t, error) { return unix.Statfs_t{}, nil }
