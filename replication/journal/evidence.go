@@ -12,7 +12,7 @@ import (
 // Describe returns the replica whose journal has the records from first to last.
 func (s *State) Describe(first uint64, last cluster.Position) loss.Replica {
 	r := loss.Replica{Reachable: true, Consistent: !s.Inconsistent, Origin: s.Origin, Position: last, JournalFrom: first,
-		Released: s.Discards(last), Distrusted: s.Distrusted, Reached: s.Reached, Adopted: s.adoptions()}
+		Released: s.Discards(last), Distrusted: s.Distrusted, Reached: s.Reached, Adopted: s.adoptions(true)}
 	history := s.History
 	if p := s.Preserved; p != nil {
 		r.Preserved, r.Origin, r.Position, r.JournalFrom, history = true, p.Origin, p.Pos, p.Pos.Seq+1, p.History
@@ -40,11 +40,24 @@ func (s *State) Discards(last cluster.Position) bool {
 	return s.Discard != nil && *s.Discard == last
 }
 
-// adoptions leaves out the volumes that have been removed from the service, because nothing overwrites those.
-func (s *State) adoptions() (all []loss.Adoption) {
+// NoteSkipped must precede a resync, which replaces the history but skips the removed volumes. It records those for which the gate would
+// hold the replica if they were in service.
+func (s *State) NoteSkipped(last cluster.Position, source loss.Replica) {
+	r := s.Describe(0, last)
+	r.Adopted, r.NoHistory = s.adoptions(false), false
+	s.Skipped = slices.Compact(slices.Sorted(slices.Values(append(slices.DeleteFunc(loss.Unmatched(r, source), s.HasVolume), s.Skipped...))))
+}
+
+// HasVolume reports whether the replica was last opened with a volume.
+func (s *State) HasVolume(name string) bool {
+	return slices.ContainsFunc(s.Volumes, func(v Volume) bool { return v.Name == name })
+}
+
+// adoptions returns those of the current volumes, or those of the removed ones, which nothing overwrites.
+func (s *State) adoptions(current bool) (all []loss.Adoption) {
 	for _, c := range append(VolumeChanges{{Adopted: s.Adopted}}, s.Changes...) {
 		for _, name := range c.Adopted {
-			if slices.ContainsFunc(s.Volumes, func(v Volume) bool { return v.Name == name }) {
+			if s.HasVolume(name) == current {
 				all = append(all, loss.Adoption{Volume: name, After: c.Epoch})
 			}
 		}

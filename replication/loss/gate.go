@@ -140,6 +140,26 @@ func receivedVolume(r, source *Replica) string {
 	return ""
 }
 
+// Unmatched names the volumes in which r may have files that the source never had or has replaced, and that no divergent set can save.
+func Unmatched(r, source Replica) []string {
+	fork, _ := Shared(&r, &source)
+	names := unshared(&r, fork)
+	if fork == 0 {
+		return names
+	}
+	for _, name := range r.History.NewVolumesAfter(fork) {
+		if name, ok := strings.CutPrefix(name, withFiles); ok {
+			add(&names, name)
+		}
+	}
+	for _, name := range source.History.NewVolumesAfter(fork) {
+		if !strings.HasPrefix(name, withFiles) {
+			add(&names, name)
+		}
+	}
+	return names
+}
+
 func (r *Replica) contains(p cluster.Position) bool {
 	current := r.Active && r.Position.Epoch == p.Epoch && r.Position.Gen == p.Gen // it may have reported before it wrote p
 	return current || p.Seq <= r.Position.Seq && r.History.Last(p.Seq) == p

@@ -114,6 +114,43 @@ func TestTheLatestFilesOfAReturningVolumeAreNotOverwritten(t *testing.T) {
 	})
 }
 
+func TestAResyncWhileAVolumeIsRemovedKeepsTheEvidenceOfItsFiles(t *testing.T) {
+	for _, replicated := range []bool{false, true} {
+		simulate(t, func(b *testbed) {
+			change := func(volumes ...string) {
+				b.a.setVolumes(volumes...)
+				b.b.setVolumes(volumes...)
+			}
+			b.pair()
+			b.a.adopt("logs", 2)
+			b.a.spec.Adopted = []string{"logs"}
+			b.b.kill()
+			change("data", "logs")
+			b.a.open().promote()
+			if b.a.spec.Adopted = nil; replicated {
+				b.b.open()
+				b.settle()
+			}
+			b.a.kill()
+			b.b.open().force()
+			b.b.crashWith(createOp(2, "later"))
+			change("data")
+			b.b.open().promote()
+			b.a.open()
+			b.settle()
+			b.a.kill()
+			change("data", "logs")
+			b.b.open().promote()
+			if b.a.open(); !replicated {
+				b.a.awaitHeld("volume logs")
+				b.a.discard()
+			}
+			b.settle()
+			wantEqual(b, "skipped volumes", len(b.a.stored().Skipped), 0)
+		})
+	}
+}
+
 func TestADivergentSetIsJudgedByWhatWasPromisedWhenItWasWritten(t *testing.T) {
 	for name, c := range map[string]struct {
 		mode     string

@@ -97,10 +97,11 @@ func (w *works) convert(ctx context.Context, st *journal.State, set volumeSet) (
 		}
 	}
 	if epoch := max(st.Epoch, w.journal.Last().Epoch); epoch != 0 {
-		adopted := slices.DeleteFunc(slices.Clone(set.found), func(name string) bool { return !w.hasOwnFiles(name) })
+		adopted := slices.DeleteFunc(slices.Clone(set.found), func(name string) bool { return !w.hasOwnFiles(st, name) })
 		fresh := slices.DeleteFunc(slices.Clone(set.added), func(name string) bool {
 			return w.treeOf(name).Count() > 1 && !slices.Contains(w.start.Adopted, name)
 		})
+		st.Skipped = slices.DeleteFunc(st.Skipped, st.HasVolume)
 		st.Discard = nil // it named the data of the earlier volumes
 		st.Changes = st.Changes.Add(journal.VolumeChange{Epoch: epoch, Before: namesOf(before), Adopted: adopted, New: fresh}, st.History.Last(w.journal.First()).Epoch)
 	}
@@ -110,12 +111,12 @@ func (w *works) convert(ctx context.Context, st *journal.State, set volumeSet) (
 
 // hasOwnFiles reports whether a volume that joins the service may have files that exist only on this node. A divergent set that was saved
 // while the volume was removed has left its files in the backing directory.
-func (w *works) hasOwnFiles(volume string) bool {
+func (w *works) hasOwnFiles(st *journal.State, volume string) bool {
 	if w.treeOf(volume).Count() <= 1 {
 		return false
 	}
 	sets, err := resync.Summaries(w.asideDir())
-	return err != nil || slices.Contains(w.start.Adopted, volume) || slices.Contains(w.start.Latest, volume) ||
+	return err != nil || slices.Contains(w.start.Adopted, volume) || slices.Contains(w.start.Latest, volume) || slices.Contains(st.Skipped, volume) ||
 		slices.ContainsFunc(sets, func(s *resync.Summary) bool { return slices.Contains(s.LeftIn, volume) })
 }
 

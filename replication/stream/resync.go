@@ -79,7 +79,12 @@ func (s *standbyCopy) beginResync(ctx context.Context, src *source, st start, la
 // restartAt marks the copy inconsistent and has the redo begin after st.Fork. shorten makes the
 // journal end there. preserved is the result of takeSnapshot. The applier is paused.
 func (s *standbyCopy) restartAt(st start, preserved *journal.Preserved, shorten func() error) error {
+	s.mu.Lock()
+	source := s.judged
+	s.mu.Unlock()
+	last := s.cfg.Journal.Last()
 	if err := s.disk.store(func(x *journal.State) {
+		x.NoteSkipped(last, source)
 		x.Inconsistent, x.Why, x.Preserved, x.Damaged = true, "a resync has started", preserved, nil
 		x.Reached = cluster.Position{}
 	}); err != nil {

@@ -18,9 +18,6 @@ import (
 //
 // The judge does not read the marks. The service never deletes one, so a resync must not remove a file unless a divergent set saves it
 // or an operator discards it.
-//
-// There is one exception. A resync skips a removed volume, so the history may no longer describe its directory. If that directory returns
-// on either side, files are protected only from a source that has recreated the volume since.
 
 const (
 	holdEpochs = 8
@@ -67,18 +64,14 @@ type holdReplica struct {
 	changed, adopted, fresh epochSet // its journal.VolumeChanges
 	removed, latest, leftIn bool     // see disks.Place and resync.Summary
 	old, distrusted         bool
-
-	// Known only to the judge.
-	recreated bool // its next turn begins without the earlier files
-	skipped   bool // a resync left the removed volume different from the source's
+	skipped                 bool // see journal.State
 }
 
 type holdWorld struct {
-	replicas  [3]holdReplica
-	holder    uint8
-	created   epochSet // all files so far
-	recreated epochSet // known only to the judge: the turns that began without the earlier files
-	wrong     string
+	replicas [3]holdReplica
+	holder   uint8
+	created  epochSet // all files so far
+	wrong    string
 }
 
 func (w *holdWorld) active() *holdReplica { return &w.replicas[w.holder] }
@@ -100,8 +93,8 @@ func (r *holdReplica) changes() (all journal.VolumeChanges) {
 	return all
 }
 
-func (r *holdReplica) describe(node string) loss.Replica {
-	st := journal.State{Changes: r.changes(), History: make(replication.History, 0, r.turns.last())}
+func (r *holdReplica) state() (journal.State, cluster.Position) {
+	st := journal.State{Skipped: volumeIf(r.skipped), Changes: r.changes(), History: make(replication.History, 0, r.turns.last())}
 	var last uint64
 	for e := cluster.Epoch(1); e <= r.turns.last(); e++ {
 		if !r.turns.has(e) {
@@ -120,7 +113,12 @@ func (r *holdReplica) describe(node string) loss.Replica {
 	if r.distrusted {
 		st.Distrusted = "another program has changed it"
 	}
-	out := st.Describe(1, st.History.Last(last))
+	return st, st.History.Last(last)
+}
+
+func (r *holdReplica) describe(node string) loss.Replica {
+	st, last := r.state()
+	out := st.Describe(1, last)
 	out.Node, out.Filled = node, volumeIf(!r.removed && r.files != 0)
 	return out
 }
@@ -132,9 +130,9 @@ func (m holdModel) convert(r *holdReplica, removed, holder bool, adopt epochSet)
 	}
 	e := r.turns.last()
 	if !removed {
-		r.recreated = r.recreated || r.files == 0
 		r.files |= adopt
-		r.adopted |= epochIf(r.files != 0 && (adopt != 0 || r.latest || r.leftIn), e)
+		r.adopted |= epochIf(r.files != 0 && (adopt != 0 || r.latest || r.leftIn || r.skipped), e)
+		r.skipped = false
 		r.fresh |= epochIf(r.files == 0 && m.mistake != "empty volume not named" || adopt != 0 && m.mistake != "adopted volume not named", e)
 	}
 	r.changed, r.removed, r.latest = r.changed|only(e), removed, removed && holder
@@ -146,8 +144,7 @@ func (m holdModel) promote(w *holdWorld, i uint8) {
 	r.named |= epochIf(slices.Contains(names, holdVolume), e)
 	r.filled |= epochIf(slices.Contains(names, "+"+holdVolume) && m.mistake != "only the adopting node knows", e)
 	r.altered |= epochIf(r.distrusted, e)
-	w.recreated |= epochIf(r.recreated, e)
-	w.holder, r.turns, r.distrusted, r.recreated = i, r.turns|only(e), false, false
+	w.holder, r.turns, r.distrusted = i, r.turns|only(e), false
 }
 
 func (m holdModel) refuses(source replication.History, r *holdReplica) bool {
@@ -174,15 +171,16 @@ func (m holdModel) resync(w *holdWorld, r *holdReplica, discard bool) {
 	}
 	divergent := r.writes &^ a.writes
 	if r.removed {
-		r.leftIn, r.skipped = r.leftIn || divergent != 0, a.skipped || r.files != a.files
+		st, last := r.state()
+		st.NoteSkipped(last, source)
+		r.leftIn, r.skipped = r.leftIn || divergent != 0, len(st.Skipped) > 0 && m.mistake != "a resync forgets the removed volume"
 	} else {
-		excepted := (r.skipped || a.skipped) && a.turns&^r.turns&w.recreated == 0
-		if r.files&^a.files&^divergent != 0 && !excepted && !discard {
+		if r.files&^a.files&^divergent != 0 && !discard {
 			w.wrong = fileDestroyed
 		}
-		r.files, r.skipped = a.files, a.skipped
+		r.files = a.files
 	}
-	r.holdHistory, r.changed, r.adopted, r.fresh, r.distrusted, r.recreated = a.holdHistory, 0, 0, 0, false, false
+	r.holdHistory, r.changed, r.adopted, r.fresh, r.distrusted = a.holdHistory, 0, 0, 0, false
 	if r.old || m.mistake == "marks not replicated" {
 		r.named, r.filled, r.altered = 0, 0, 0
 	}
@@ -255,7 +253,7 @@ func (m holdModel) wantLossWith(t *testing.T, mistakes ...string) {
 func TestHoldsKeepTheFilesOfARecreatedVolume(t *testing.T) {
 	m := holdModel{replicas: 2, files: 2, epochs: 5}
 	m.wantSafe(t)
-	m.wantLossWith(t, "empty volume not named", "adopted volume not named")
+	m.wantLossWith(t, "empty volume not named", "adopted volume not named", "a resync forgets the removed volume")
 	m = holdModel{replicas: 3, files: 1, epochs: 4}
 	m.wantSafe(t)
 	m.wantLossWith(t, "marks not replicated", "only the adopting node knows")
