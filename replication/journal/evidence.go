@@ -45,7 +45,21 @@ func (s *State) Discards(last cluster.Position) bool {
 func (s *State) NoteSkipped(last cluster.Position, source loss.Replica) {
 	r := s.Describe(0, last)
 	r.Adopted, r.NoHistory = s.adoptions(false), false
-	s.Skipped = slices.Compact(slices.Sorted(slices.Values(append(slices.DeleteFunc(loss.Unmatched(r, source), s.HasVolume), s.Skipped...))))
+	s.noteUnique(loss.Unmatched(r, source))
+}
+
+// NoteUnprovenPromotion records the volumes that were removed since the replica's last record, which has the given epoch. The node
+// that was active at the removal may not have the writes in them, and its resync will skip them.
+func (s *State) NoteUnprovenPromotion(last cluster.Epoch) {
+	for _, c := range s.Changes {
+		if c.Epoch >= last {
+			s.noteUnique(c.Before)
+		}
+	}
+}
+
+func (s *State) noteUnique(volumes []string) {
+	s.Unique = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(slices.Concat(s.Unique, volumes)))), s.HasVolume)
 }
 
 // HasVolume reports whether the replica was last opened with a volume.

@@ -67,7 +67,7 @@ type State struct {
 
 	// Evidence for the data gate (D22).
 	Adopted    []string          `json:"adopted,omitempty"`    // volumes that had files before the first record, until a resync replaces them
-	Skipped    []string          `json:"skipped,omitempty"`    // see NoteSkipped; they count as adopted when they return
+	Unique     []string          `json:"unique,omitempty"`     // removed volumes that may have files that no other replica has; they return as adopted
 	ID         string            `json:"id,omitempty"`         // random; a rebuilt replica has another one
 	Serial     uint64            `json:"serial,omitempty"`     // that the backing directories of the further volumes have at least
 	Unproven   cluster.Epoch     `json:"unproven,omitempty"`   // see loss.Candidate

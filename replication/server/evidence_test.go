@@ -146,9 +146,32 @@ func TestAResyncWhileAVolumeIsRemovedKeepsTheEvidenceOfItsFiles(t *testing.T) {
 				b.a.discard()
 			}
 			b.settle()
-			wantEqual(b, "skipped volumes", len(b.a.stored().Skipped), 0)
+			wantEqual(b, "recorded volumes", len(b.a.stored().Unique), 0)
 		})
 	}
+}
+
+func TestAForcedReplicaKeepsItsWritesInAVolumeThatWasRemovedElsewhere(t *testing.T) {
+	simulate(t, func(b *testbed) {
+		change := func(volumes ...string) {
+			b.a.setVolumes(volumes...)
+			b.b.setVolumes(volumes...)
+		}
+		change("data", "logs")
+		b.pair()
+		b.b.kill()
+		b.a.crashWith(createOp(2, "only-on-a"))
+		b.b.open().force()
+		b.b.crashWith(createOp(2, "only-on-b"))
+		change("data")
+		b.a.open().force()
+		b.b.open()
+		b.settle()
+		b.a.kill()
+		change("data", "logs")
+		b.b.open().force()
+		b.a.open().awaitHeld("volume logs")
+	})
 }
 
 func TestADivergentSetIsJudgedByWhatWasPromisedWhenItWasWritten(t *testing.T) {

@@ -101,7 +101,7 @@ func (w *works) convert(ctx context.Context, st *journal.State, set volumeSet) (
 		fresh := slices.DeleteFunc(slices.Clone(set.added), func(name string) bool {
 			return w.treeOf(name).Count() > 1 && !slices.Contains(w.start.Adopted, name)
 		})
-		st.Skipped = slices.DeleteFunc(st.Skipped, st.HasVolume)
+		st.Unique = slices.DeleteFunc(st.Unique, st.HasVolume)
 		st.Discard = nil // it named the data of the earlier volumes
 		st.Changes = st.Changes.Add(journal.VolumeChange{Epoch: epoch, Before: namesOf(before), Adopted: adopted, New: fresh}, st.History.Last(w.journal.First()).Epoch)
 	}
@@ -116,7 +116,7 @@ func (w *works) hasOwnFiles(st *journal.State, volume string) bool {
 		return false
 	}
 	sets, err := resync.Summaries(w.asideDir())
-	return err != nil || slices.Contains(w.start.Adopted, volume) || slices.Contains(w.start.Latest, volume) || slices.Contains(st.Skipped, volume) ||
+	return err != nil || slices.Contains(w.start.Adopted, volume) || slices.Contains(w.start.Latest, volume) || slices.Contains(st.Unique, volume) ||
 		slices.ContainsFunc(sets, func(s *resync.Summary) bool { return slices.Contains(s.LeftIn, volume) })
 }
 

@@ -73,6 +73,9 @@ func (s *Stream) ready(epoch cluster.Epoch) error {
 	err = s.disk.store(func(st *journal.State) {
 		at := st.History.Last(last)
 		turn.NewVolumes = loss.NameVolumes(st.Describe(0, at), st.Changes.NewAfter(at.Epoch))
+		if inherited == replication.NoGuarantee {
+			st.NoteUnprovenPromotion(at.Epoch)
+		}
 		st.Epoch, st.Gen, st.NextID, st.Clean = epoch, gen, base, false
 		if dirty || st.UncleanAt > last { // a rollback can leave it beyond the journal
 			st.UncleanAt = last + 1

@@ -60,11 +60,11 @@ func (h *holdHistory) newVolumes(e cluster.Epoch) (names string) {
 
 type holdReplica struct {
 	holdHistory
-	files                   epochSet
-	changed, adopted, fresh epochSet // its journal.VolumeChanges
-	removed, latest, leftIn bool     // see disks.Place and resync.Summary
-	old, distrusted         bool
-	skipped                 bool // see journal.State
+	files                        epochSet
+	changed, had, adopted, fresh epochSet // its journal.VolumeChanges
+	removed, latest, leftIn      bool     // see disks.Place and resync.Summary
+	old, distrusted              bool
+	unique                       bool // see journal.State
 }
 
 type holdWorld struct {
@@ -87,14 +87,14 @@ type holdModel struct {
 func (r *holdReplica) changes() (all journal.VolumeChanges) {
 	for e := cluster.Epoch(1); e <= r.changed.last(); e++ {
 		if r.changed.has(e) {
-			all = all.Add(journal.VolumeChange{Epoch: e, Adopted: volumeIf(r.adopted.has(e)), New: volumeIf(r.fresh.has(e))}, 0)
+			all = all.Add(journal.VolumeChange{Epoch: e, Before: volumeIf(r.had.has(e)), Adopted: volumeIf(r.adopted.has(e)), New: volumeIf(r.fresh.has(e))}, 0)
 		}
 	}
 	return all
 }
 
 func (r *holdReplica) state() (journal.State, cluster.Position) {
-	st := journal.State{Skipped: volumeIf(r.skipped), Changes: r.changes(), History: make(replication.History, 0, r.turns.last())}
+	st := journal.State{Unique: volumeIf(r.unique), Changes: r.changes(), History: make(replication.History, 0, r.turns.last())}
 	var last uint64
 	for e := cluster.Epoch(1); e <= r.turns.last(); e++ {
 		if !r.turns.has(e) {
@@ -131,10 +131,11 @@ func (m holdModel) convert(r *holdReplica, removed, holder bool, adopt epochSet)
 	e := r.turns.last()
 	if !removed {
 		r.files |= adopt
-		r.adopted |= epochIf(r.files != 0 && (adopt != 0 || r.latest || r.leftIn || r.skipped), e)
-		r.skipped = false
+		r.adopted |= epochIf(r.files != 0 && (adopt != 0 || r.latest || r.leftIn || r.unique), e)
+		r.unique = false
 		r.fresh |= epochIf(r.files == 0 && m.mistake != "empty volume not named" || adopt != 0 && m.mistake != "adopted volume not named", e)
 	}
+	r.had |= epochIf(removed && !r.changed.has(e), e)
 	r.changed, r.removed, r.latest = r.changed|only(e), removed, removed && holder
 }
 
@@ -143,6 +144,10 @@ func (m holdModel) promote(w *holdWorld, i uint8) {
 	names := strings.Fields(loss.NameVolumes(r.describe(""), r.changes().NewAfter(r.turns.last())))
 	r.named |= epochIf(slices.Contains(names, holdVolume), e)
 	r.filled |= epochIf(slices.Contains(names, "+"+holdVolume) && m.mistake != "only the adopting node knows", e)
+	if st, last := r.state(); i != w.holder {
+		st.NoteUnprovenPromotion(last.Epoch)
+		r.unique = len(st.Unique) > 0
+	}
 	r.altered |= epochIf(r.distrusted, e)
 	w.holder, r.turns, r.distrusted = i, r.turns|only(e), false
 }
@@ -173,14 +178,14 @@ func (m holdModel) resync(w *holdWorld, r *holdReplica, discard bool) {
 	if r.removed {
 		st, last := r.state()
 		st.NoteSkipped(last, source)
-		r.leftIn, r.skipped = r.leftIn || divergent != 0, len(st.Skipped) > 0 && m.mistake != "a resync forgets the removed volume"
+		r.leftIn, r.unique = r.leftIn || divergent != 0, len(st.Unique) > 0 && m.mistake != "a resync forgets the removed volume"
 	} else {
 		if r.files&^a.files&^divergent != 0 && !discard {
 			w.wrong = fileDestroyed
 		}
 		r.files = a.files
 	}
-	r.holdHistory, r.changed, r.adopted, r.fresh, r.distrusted = a.holdHistory, 0, 0, 0, false
+	r.holdHistory, r.changed, r.had, r.adopted, r.fresh, r.distrusted = a.holdHistory, 0, 0, 0, 0, false
 	if r.old || m.mistake == "marks not replicated" {
 		r.named, r.filled, r.altered = 0, 0, 0
 	}
