@@ -13,6 +13,9 @@ import (
 const OrderDescribe = "describe"
 
 func (w *works) describe() (json.RawMessage, error) {
+	if err := w.watcher.Check(); err != nil {
+		return json.Marshal(loss.Replica{Why: err.Error()})
+	}
 	r := w.stream.Describe()
 	for _, t := range w.trees {
 		r.HasData = r.HasData || t.Count() > 1 // adopted files have no position until the first start

@@ -54,6 +54,20 @@ func (b *Surveyor) Inventory(ctx context.Context, service string) loss.Inventory
 	return inv
 }
 
+// WhyUnfit asks one node of this site why its replica cannot be promoted right now. It returns "" if that node names no reason.
+func (b *Surveyor) WhyUnfit(ctx context.Context, service, node string) string {
+	inv := loggedReplicas(b.Cluster.Snapshot(), service)
+	logged := inv.Find(node)
+	if logged == nil {
+		return ""
+	}
+	r := b.askReplica(ctx, service, *logged, true)
+	if r.Reachable {
+		return r.Distrusted
+	}
+	return r.Why
+}
+
 // settledInventory is Inventory, but gives a service that is being started at this site a few seconds
 // to do so. Until its first promotion no replica has a position, and the rule could prove nothing.
 func (b *Surveyor) settledInventory(ctx context.Context, service string) loss.Inventory {

@@ -109,6 +109,13 @@ func (r *Replicas) Inventories(ctx context.Context, names []string) (all []loss.
 	return all
 }
 
+func (r *Replicas) WhyUnfit(_ context.Context, _, node string) string {
+	if found := (&loss.Inventory{Replicas: r.all}).Find(node); found != nil {
+		return found.Distrusted
+	}
+	return ""
+}
+
 func (r *Replicas) MoveRisk(_ context.Context, all ...inventory.Move) api.Risk {
 	return api.Risk{Text: fmt.Sprint("risk of ", all)}
 }

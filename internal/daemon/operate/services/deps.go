@@ -54,6 +54,7 @@ type peerDirectory interface {
 
 type replicaSurveyor interface {
 	Inventory(ctx context.Context, service string) loss.Inventory
+	WhyUnfit(ctx context.Context, service, node string) string
 	MoveRisk(ctx context.Context, moves ...inventory.Move) api.Risk
 	StopWarnings(ctx context.Context, services ...string) (warnings []string)
 }

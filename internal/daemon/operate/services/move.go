@@ -107,6 +107,11 @@ func (b *Handlers) moveOnce(ctx context.Context, kind string, r api.MoveRequest,
 	if _, err := b.verifyTarget(ctx, kind, r, m, p); err != nil {
 		return nil, err
 	}
+	// Its last heartbeat may be outdated, and the move leaves it as the only replica in sync (D8).
+	if why := b.Replicas.WhyUnfit(ctx, r.Service, m.to.Name); why != "" {
+		return nil, api.Refusal(kind+" of "+r.Service+" to "+m.to.Name+" refused", m.to.Name+" cannot use its replica: "+why,
+			"try again when hanode status "+r.Service+" shows that "+m.to.Name+" can take over")
+	}
 	return b.Mover.Switchover(ctx, move, m.to.Name, p)
 }
 

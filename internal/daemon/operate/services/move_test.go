@@ -10,6 +10,7 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	. "github.com/hanode/hanode/internal/test/handlertest"
+	"github.com/hanode/hanode/replication/loss"
 )
 
 func moveTo(o api.Order, node string) api.MoveRequest {
@@ -43,6 +44,8 @@ func TestSwitchoverReportsWhyItFailed(t *testing.T) {
 	try("stopped", r, `refused~is stopped`, onA, Stopped("db"))
 	try("never started", r, `refused~no active node`)
 	try("verification", r, `failed~injected | !call~move`, onA, Fail("verify"))
+	try("changed target", r, `refused~b cannot use its replica: changed | !call~move`, onA, Inventory("b 1"),
+		EditInventory("b", func(r *loss.Replica) { r.Distrusted = "changed" }))
 	try("core", r, `failed~injected*hanode explain db`, onA, Fail("move"))
 	try("deadline", r, `timeout~the move of db has not finished`, onA, FailWith("move", context.DeadlineExceeded))
 }
