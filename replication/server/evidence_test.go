@@ -115,7 +115,8 @@ func TestTheLatestFilesOfAReturningVolumeAreNotOverwritten(t *testing.T) {
 }
 
 func TestAResyncWhileAVolumeIsRemovedKeepsTheEvidenceOfItsFiles(t *testing.T) {
-	for _, replicated := range []bool{false, true} {
+	for _, course := range []string{"only on a", "unfinished resync", "replicated"} {
+		replicated := course == "replicated"
 		simulate(t, func(b *testbed) {
 			change := func(volumes ...string) {
 				b.a.setVolumes(volumes...)
@@ -138,7 +139,7 @@ func TestAResyncWhileAVolumeIsRemovedKeepsTheEvidenceOfItsFiles(t *testing.T) {
 			b.b.open().promote()
 			b.a.open()
 			b.settle()
-			b.a.kill()
+			b.a.editState(func(st *journal.State) { st.Inconsistent = course == "unfinished resync" })
 			change("data", "logs")
 			b.b.open().promote()
 			if b.a.open(); !replicated {

@@ -101,6 +101,9 @@ func (w *works) convert(ctx context.Context, st *journal.State, set volumeSet) (
 		fresh := slices.DeleteFunc(slices.Clone(set.added), func(name string) bool {
 			return w.treeOf(name).Count() > 1 && !slices.Contains(w.start.Adopted, name)
 		})
+		if len(adopted) > 0 && st.Inconsistent && st.Preserved == nil && st.Damaged == nil { // the repair passed the gate without them
+			st.MarkDamaged(st.Why, w.journal.Last())
+		}
 		st.Unique = slices.DeleteFunc(st.Unique, st.HasVolume)
 		st.Discard = nil // it named the data of the earlier volumes
 		st.Changes = st.Changes.Add(journal.VolumeChange{Epoch: epoch, Before: namesOf(before), Adopted: adopted, New: fresh}, st.History.Last(w.journal.First()).Epoch)

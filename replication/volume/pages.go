@@ -72,12 +72,16 @@ func (v *FS) beginGrowth(n *node) bool {
 // a reply zeroes its cache beyond that size without the inode lock (fuse_change_attributes). That can erase what the next
 // write has appended. Storing the last byte of the write raises the size without this effect.
 //
-// The write must be synchronous: the kernel then holds the inode lock, and the write occupies no background request.
+// The caller of the write must be waiting for it, so that the kernel holds the inode lock.
 func (v *FS) raiseSize(n *node, end int64, last []byte) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	d, mounted := v.server.(*device)
 	if !mounted || end <= n.pages.shown || n.pages.cached == 0 || n.pages.state.Load() == pagesNone {
+		return
+	}
+	defer v.dropping.Add(-1)
+	if v.dropping.Add(1) > mostDropping { // io_submit can use background requests even without O_DIRECT
 		return
 	}
 	n.pages.raising++
