@@ -92,8 +92,8 @@ type Journal struct {
 	fs  FS
 	lim Limits
 
-	softLimit func() int64 // see LeaveFree
-	attempts  int          // to add the next segment; guarded by wmu
+	softLimit func(size int64) int64 // see LeaveFree
+	attempts  int                    // to add the next segment; guarded by wmu
 
 	wmu     sync.Mutex // held by whoever appends, cuts or resets
 	head    []byte     // of the frame that is being written

@@ -56,7 +56,7 @@ func TestTheJournalLeavesSpaceFree(t *testing.T) {
 	s := newScene(t, faultfs.New(1))
 	files := func() int64 { return int64(len(s.j.segs) + len(s.j.spares) + len(s.j.free)) }
 	limit, peak := int64(5), int64(0)
-	s.j.LeaveFree(func() int64 {
+	s.j.LeaveFree(func(int64) int64 {
 		peak = max(peak, files())
 		return (limit - files()) * small.Segment
 	})

@@ -55,17 +55,17 @@ func (j *Journal) keepFile(s *segment) bool {
 // mostRefusals is how many Appends in a row may fail for the sake of LeaveFree. The caller makes a checkpoint after each.
 const mostRefusals = 10
 
-// LeaveFree gives the journal a soft limit. headroom returns by how many bytes it may grow, or should shrink if that is negative.
+// LeaveFree gives the journal a soft limit. headroom gets Limits.Size, and returns by how many bytes it may grow, or should shrink if that is negative.
 // At the limit, Append returns ErrFull so that the caller releases a segment for reuse. If that does not help, the journal grows anyway.
 // LeaveFree must be called before the journal is used concurrently.
-func (j *Journal) LeaveFree(headroom func() int64) { j.softLimit = headroom }
+func (j *Journal) LeaveFree(headroom func(size int64) int64) { j.softLimit = headroom }
 
 // headroom may ask the file system, so mu is not held.
 func (j *Journal) headroom() int64 {
 	if j.softLimit == nil {
 		return math.MaxInt64
 	}
-	return j.softLimit()
+	return j.softLimit(j.lim.Size)
 }
 
 // mayMake reports whether another segment can be made within the soft limit. mu is held.

@@ -37,7 +37,7 @@ type ownDisk struct {
 
 // headroom is the journal's soft limit: it leaves three quarters of min_free. An archive gives up ordinary restore points
 // below min_free, and protected ones below half of it, so the journal's old records rank between the two.
-func (d *ownDisk) headroom() int64 {
+func (d *ownDisk) headroom(journalSize int64) int64 {
 	if !d.leaveFree.Load() {
 		return math.MaxInt64
 	}
@@ -46,6 +46,9 @@ func (d *ownDisk) headroom() int64 {
 		return math.MaxInt64
 	}
 	minFree := cmp.Or(d.minFree.Load(), int64(fs.Blocks)*fs.Bsize/10)
+	if minFree > 4*journalSize { // the journal cannot fill half of it, so lagging replicas keep their records
+		return math.MaxInt64
+	}
 	return int64(fs.Bavail)*fs.Bsize - minFree/4*3
 }
 
