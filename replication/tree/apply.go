@@ -102,6 +102,11 @@ func (t *Tree) write(op *replication.Op) error {
 	if err != nil {
 		return err
 	}
+	if t.quietfd >= 0 && n.writes.Add(1) > quietAfter {
+		if quiet, err := t.fd(n, quietFd); err == nil {
+			fd = quiet
+		}
+	}
 	for b, off := op.Data, op.Off; len(b) > 0; {
 		k, err := unix.Pwrite(fd, b[:min(int64(len(b)), t.piece-off%t.piece)], off)
 		if err == unix.EINTR {

@@ -14,6 +14,7 @@ const (
 	pathFd  = iota // O_PATH: what names and attributes are reached by
 	readFd         // O_RDONLY
 	writeFd        // O_RDWR, regular files
+	quietFd        // O_WRONLY through Tree.quietfd
 	fdKinds
 )
 
@@ -33,6 +34,8 @@ type inode struct {
 	gone    atomic.Bool  // it has no name any more
 	inherit atomic.Int32
 	changed atomic.Int32 // whether it has changedXattr
+
+	writes atomic.Uint32
 
 	mu  sync.Mutex // opening descriptors
 	fds [fdKinds]atomic.Int32
@@ -78,7 +81,7 @@ func (t *Tree) acquire(id FileID) (*inode, error) {
 	if !ok {
 		return nil, errMissing
 	}
-	fd, err := t.openHandle(h, unix.O_PATH)
+	fd, err := t.openHandle(t.rootfd, h, unix.O_PATH)
 	if err == unix.ESTALE {
 		return nil, errMissing
 	}
@@ -174,11 +177,15 @@ func (t *Tree) fd(n *inode, kind int) (int, error) {
 	if !ok {
 		return -1, errMissing
 	}
-	flags := [fdKinds]int{unix.O_PATH, unix.O_RDONLY | unix.O_NOATIME, unix.O_RDWR | unix.O_NOATIME}[kind]
+	flags := [fdKinds]int{unix.O_PATH, unix.O_RDONLY | unix.O_NOATIME, unix.O_RDWR | unix.O_NOATIME, unix.O_WRONLY}[kind]
 	if kind != pathFd && n.typ != unix.S_IFREG && n.typ != unix.S_IFDIR {
 		return -1, fail("open", n.id, unix.ENXIO) // a device or pipe of the volume is never opened on its backing
 	}
-	fd, err := t.openHandle(h, flags)
+	mount := t.rootfd
+	if kind == quietFd {
+		mount = t.quietfd
+	}
+	fd, err := t.openHandle(mount, h, flags)
 	if err != nil {
 		return -1, fail("open", n.id, err)
 	}
@@ -188,7 +195,7 @@ func (t *Tree) fd(n *inode, kind int) (int, error) {
 
 // anyFd gives a descriptor of whatever kind there is.
 func (t *Tree) anyFd(n *inode) (int, error) {
-	for i := range n.fds {
+	for i := range quietFd {
 		if fd := n.fds[i].Load(); fd >= 0 {
 			return int(fd), nil
 		}
@@ -197,9 +204,9 @@ func (t *Tree) anyFd(n *inode) (int, error) {
 }
 
 // openHandle opens by handle; when descriptors run out it closes some and tries again.
-func (t *Tree) openHandle(h handle, flags int) (int, error) {
+func (t *Tree) openHandle(mount int, h handle, flags int) (int, error) {
 	for try := 0; ; try++ {
-		fd, err := h.open(t.rootfd, flags)
+		fd, err := h.open(mount, flags)
 		if err == nil {
 			t.cache.open.Add(1)
 			return fd, nil

@@ -69,6 +69,7 @@ type Tree struct {
 	opt     Options
 	rootfd  int // dir/tree: also the descriptor by which handles are opened
 	limbofd int
+	quietfd int // dir/tree in a private mount whose writes cause no events for the watcher, or -1
 	mnt     int32
 	piece   int64 // the most that is written at once, in bytes
 	order   commitOrder
@@ -151,7 +152,7 @@ func Open(dir string, opt Options) (*Tree, error) {
 	if err := check(cmp.Or(opt.Path, dir), dir, opt.Mount); err != nil {
 		return nil, err
 	}
-	t := &Tree{dir: dir, opt: opt.withDefaults(), rootfd: -1, limbofd: -1, marker: marker{fd: -1}}
+	t := &Tree{dir: dir, opt: opt.withDefaults(), rootfd: -1, limbofd: -1, quietfd: -1, marker: marker{fd: -1}}
 	t.index.init()
 	t.cache.init(t)
 	t.limbo.init()
@@ -256,7 +257,7 @@ func (t *Tree) Close() error {
 	t.snapshot.Swap(nil).close()
 	t.cache.closeAll()
 	t.stamper.close()
-	for _, fd := range []*int{&t.rootfd, &t.limbofd, &t.marker.fd} {
+	for _, fd := range []*int{&t.rootfd, &t.limbofd, &t.quietfd, &t.marker.fd} {
 		if *fd >= 0 {
 			unix.Close(*fd)
 			*fd = -1

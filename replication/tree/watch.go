@@ -21,6 +21,8 @@ const (
 	ramPerDirectory = 32 << 10
 	// maxWalks bounds the search for directories in a volume where they are constantly being renamed.
 	maxWalks = 5
+	// quietAfter is the number of writes to a file whose events cost about as much as opening it again in the private mount.
+	quietAfter = 8
 )
 
 // Watcher detects changes that other processes make to open trees in spite of the write protection (D26). It has a fanotify mark on
@@ -64,7 +66,7 @@ func watch(trees []*Tree, limit int64, stop func(string), warn func(error)) (*Wa
 	}
 	w := &Watcher{fd: fd, pid: uint32(os.Getpid()), trees: trees, stop: stop, warn: warn, limit: limit, walked: make(chan struct{}), buf: make([]byte, 32<<10)}
 	for _, t := range trees {
-		t.watcher = w
+		t.watcher, t.quietfd = w, w.quietMount(t.rootfd)
 	}
 	go func() {
 		defer close(w.walked)
@@ -76,6 +78,20 @@ func watch(trees []*Tree, limit int64, stop func(string), warn func(error)) (*Wa
 		w.succeeded(errors.New("directories that were being renamed may have been missed"))
 	}()
 	return w, nil
+}
+
+// quietMount returns Tree.quietfd. It only saves time, so a failure is not reported.
+func (w *Watcher) quietMount(dirfd int) int {
+	clone, err := unix.OpenTree(dirfd, "", unix.AT_EMPTY_PATH|unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
+	if err != nil {
+		return -1
+	}
+	defer unix.Close(clone)
+	if unix.FanotifyMark(w.fd, unix.FAN_MARK_ADD|unix.FAN_MARK_MOUNT|unix.FAN_MARK_IGNORED_MASK|unix.FAN_MARK_IGNORED_SURV_MODIFY, unix.FAN_MODIFY, clone, ".") != nil {
+		return -1
+	}
+	fd, _ := unix.Openat(clone, ".", openDir, 0) // -1 if it fails
+	return fd
 }
 
 // Walked is closed when the directories that existed at the start are being watched.

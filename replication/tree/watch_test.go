@@ -83,3 +83,31 @@ func TestTheWatcherWarnsOnlyOfTooManyExistingDirectories(t *testing.T) {
 		t.Errorf("beyond the limit: %v, warning: %v", tr.watcher.Check(), warning)
 	}
 }
+
+func TestOnlyOtherProcessesCauseEventsForABusyFile(t *testing.T) {
+	_, disk, ok := stampedTree(t)
+	ok(Unprotect(disk))
+	tr, err := Open(disk, Options{}) // not through a private mount, which cannot be cloned
+	ok(err)
+	defer tr.Close()
+	w, err := Watch([]*Tree{tr}, func(string) {}, func(error) {})
+	defer w.Close()
+	if err != nil {
+		t.Skip(err)
+	}
+	<-w.Walked()
+	if w.marked.Load() == 0 {
+		t.Skip("this kernel cannot watch a tmpfs")
+	}
+	for range quietAfter + 1 {
+		ok(w.Check())
+		_, err := tr.Apply(&replication.Op{Kind: replication.Write, ID: 2, Data: []byte("own")})
+		ok(err)
+	}
+	if n, _ := unix.Read(w.fd, w.buf); n > 0 {
+		t.Error("the last write has caused an event")
+	}
+	if ok(exec.Command("sh", "-c", `echo x >>"$0"/tree/f`, disk).Run()); w.Check() == nil {
+		t.Error("the write of another process went unnoticed")
+	}
+}
