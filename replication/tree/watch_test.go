@@ -91,10 +91,10 @@ func TestOnlyOtherProcessesCauseEventsForABusyFile(t *testing.T) {
 	ok(err)
 	defer tr.Close()
 	w, err := Watch([]*Tree{tr}, func(string) {}, func(error) {})
-	defer w.Close()
 	if err != nil {
 		t.Skip(err)
 	}
+	defer w.Close()
 	<-w.Walked()
 	if w.marked.Load() == 0 {
 		t.Skip("this kernel cannot watch a tmpfs")
