@@ -158,6 +158,13 @@ func (s *scenario) bringUp() bool {
 			}
 			return false
 		}
+		// After an interrupted rewind, only the writes that both outcomes share are owed. A lagging replica can have those and neither outcome.
+		whole := slices.DeleteFunc(slices.Clone(complete), func(m *machine) bool {
+			return !slices.ContainsFunc(s.judge.outcomes(), func(writes []ack) bool { return len(absentFrom([]*machine{m}, writes)) == 0 })
+		})
+		if len(whole) > 0 {
+			complete = whole
+		}
 		r, from := s.findRemedy(complete)
 		if r == nil {
 			if !required && time.Until(deadline) < patience*3/4 {
@@ -165,7 +172,7 @@ func (s *scenario) bringUp() bool {
 			}
 			continue
 		}
-		c := command{on: s.machine(r.Node), args: r.Command[1:], promotes: true, lossless: !r.CanLoseData || len(complete) > 0, gentle: true}
+		c := command{on: s.machine(r.Node), args: r.Command[1:], promotes: true, lossless: !r.CanLoseData || len(whole) > 0, gentle: true}
 		line := r.Node + "# " + strings.Join(r.Command, " ")
 		if !slices.Contains(tried, line) {
 			s.show(from, "status")

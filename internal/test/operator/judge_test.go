@@ -121,6 +121,9 @@ func TestTheJudgeKnowsWhatARewindDiscards(t *testing.T) {
 
 	j = rewound(all[:2]...)
 	j.expectRewind(restorePoint{run: j.runs[0], from: second(10), until: second(10)}, second(15))
+	if both := j.outcomes(); len(j.owed()) != 2 || len(both) != 2 || len(both[0]) != 4 || len(both[1]) != 4 {
+		t.Errorf("during the undo, %d writes are owed, and the outcomes are %+v", len(j.owed()), both)
+	}
 	serve(j, "a", "z", 20, 21, all...)
 	j.endRewinds(second(22))
 	if v := j.verdict(); v != nil || len(j.owed()) != 6 {

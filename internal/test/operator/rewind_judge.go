@@ -104,6 +104,17 @@ func (j *judge) discarded(a ack, after time.Time) bool {
 	return slices.ContainsFunc(j.rewinds, func(w *rewind) bool { return w.from.After(after) && w.discards(a) })
 }
 
+// outcomes lists the states in which the next run may begin without a loss: the present one, and the restore points of pending rewinds.
+func (j *judge) outcomes() [][]ack {
+	all := [][]ack{slices.DeleteFunc(j.history(j.current()), func(a ack) bool { return j.gone[a.name()] })}
+	for _, w := range j.rewinds {
+		if w.from.After(j.current().first().Began) {
+			all = append(all, j.required(w.point))
+		}
+	}
+	return all
+}
+
 // startsAt reports whether a run began with exactly the restore point of a rewind.
 func (j *judge) startsAt(r *run, w *rewind) bool {
 	return r.first().At.After(w.from) && j.mismatch(w.point, r.found) == ""
