@@ -111,7 +111,9 @@ func (s *scenario) recoverRemoteSite() {
 // recreate follows the refusal of "volume replace" and the manual after the loss of all replicas. The backup is empty.
 func (s *scenario) recreate() {
 	if local := s.spec; local.remote { // a service with a second site cannot be removed
-		local.remote = false
+		if local.remote = false; local.home != s.holder() { // only the owner can change the service
+			local.home, local.nodes, local.remoteNodes = s.holder(), names(s.nodesAt(s.holder())), nil
+		}
 		far := s.nodesAt(s.other(local.home))
 		if !s.run(command{on: s.console(local.home), args: []string{"apply", s.specFile(s.specText(local))}, discards: far, removes: true, gentle: true, confirm: true}) {
 			return
