@@ -35,6 +35,7 @@ func TestRemovingALink(t *testing.T) {
 	try("in use", r, `refused~still configured for both`, atParis)
 	try("not yet dropped", r, `refused~has not removed db yet | took=5s`, atParis, remoteRemoved)
 	try("unreachable", r, `Text~needs hanode site claim | !call~retire | log`, atParis, SiteLost)
+	try("no volumes", r, `call=unlink lyon | log`, sharedDB(), ActiveHere("db"), SiteLost, Inventory())
 	r.Plan = true
 	try("unreachable owner", r, `Plan.Warnings~remains owned | Plan.Risk.Unknown | !Plan.Discard`, atLyon, SiteLost,
 		Inventory("a 5"))

@@ -33,7 +33,10 @@ func (b *Handlers) mayForget(what, site, node string) error {
 // continue when they are linked again. The plan shows these answers, but they need no --discard.
 func (b *Handlers) assessRemoval(ctx context.Context, what string, r *api.SiteRequest) (g inventory.Guard, reversible []loss.Answer) {
 	g.What = what
-	shared := slices.DeleteFunc(b.sharedNow(), func(s snapshot.Shared) bool { return s.Peer != r.Site })
+	shared := slices.DeleteFunc(b.sharedNow(), func(s snapshot.Shared) bool {
+		// A service without data has nothing to lose, but must belong to this site before the other one is given up.
+		return s.Peer != r.Site || s.Spec != nil && !s.Spec.HasData() && (s.State == api.SiteHere || !r.GoneForGood)
+	})
 	var services []string
 	for i := range shared {
 		services = append(services, shared[i].Name)
