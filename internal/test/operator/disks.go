@@ -111,6 +111,17 @@ func (s *scenario) writeOff(destroyed ...*machine) {
 		return m.replica() && !slices.Contains(destroyed, m) && (!slices.Contains(s.overwritten, m) || m == s.active())
 	})
 	gone := absentFrom(others, s.judge.kept())
+	// A write that only divergent sets had is gone with them, even if an unused journal segment elsewhere still has its bytes.
+	for _, a := range s.judge.kept() {
+		holders, saved := s.savedOn[a.name()]
+		if !saved || s.judge.current().found[a.name()] {
+			continue
+		}
+		s.savedOn[a.name()] = slices.DeleteFunc(holders, func(m *machine) bool { return slices.Contains(destroyed, m) })
+		if len(s.savedOn[a.name()]) == 0 && !slices.ContainsFunc(gone, func(g ack) bool { return g.name() == a.name() }) {
+			gone = missingFrom(nil, append(gone, a))
+		}
+	}
 	for _, a := range gone {
 		s.judge.gone[a.name()] = true
 	}

@@ -40,9 +40,10 @@ type scenario struct {
 	acksRead      int
 	changed       time.Time // the last fault, repair or command
 	lastCommand   string
-	overwritten   []*machine // a command lets the product overwrite their replicas at any moment
-	stopped       bool       // by "service stop"
-	moveTried     bool       // the other site may have taken the service since it last started
+	overwritten   []*machine            // a command lets the product overwrite their replicas at any moment
+	savedOn       map[string][]*machine // for each write, the nodes that listed it in a divergent set at the last audit
+	stopped       bool                  // by "service stop"
+	moveTried     bool                  // the other site may have taken the service since it last started
 	dataDestroyed bool
 	volumesAdded  int
 

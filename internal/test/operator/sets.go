@@ -16,6 +16,7 @@ func (s *scenario) auditSets() {
 		inService[a.name()] = true
 	}
 	leftBehind, restored := missingFrom(inService, s.judge.kept()), set{}
+	s.savedOn = map[string][]*machine{}
 	if !s.within(patience/2, 2*time.Second, func() bool {
 		for _, m := range s.runningReplicas() {
 			s.restoreLeftBehind(m, leftBehind, restored)
@@ -46,6 +47,9 @@ func (s *scenario) restoreLeftBehind(m *machine, writes []ack, restored set) {
 			s.violated(falseLabel, "set %s on %s is labeled %q, but has %s", d.Set, d.Node, label, describe(inSet))
 		}
 		s.count(claimLabel)
+		for _, a := range inSet {
+			s.savedOn[a.name()] = append(s.savedOn[a.name()], m)
+		}
 		for _, a := range missingFrom(restored, inSet) {
 			to := filepath.Join(s.emptyDir("restored"), a.name())
 			s.counted("volume divergent restore", s.show(m, "volume", "divergent", "restore", volume, d.Set, filepath.Join(writesDir, a.name()), "--to", to, "--node", m.name, "--yes").Exit)
