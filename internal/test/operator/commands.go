@@ -69,9 +69,17 @@ func (s *scenario) decommission(m *machine) {
 }
 
 func (s *scenario) forgetGuest(m *machine) {
-	if s.linked && !m.witness {
-		s.run(command{on: s.console(s.other(m.site)), args: []string{"site", "remove", m.site.name, "--guest", m.name}, discards: []*machine{m}, gentle: true, confirm: true})
+	if s.linked && !m.witness &&
+		!s.run(command{on: s.console(s.other(m.site)), args: []string{"site", "remove", m.site.name, "--guest", m.name}, discards: []*machine{m}, gentle: true, confirm: true}) {
+		s.staleGuests = append(s.staleGuests, m)
 	}
+}
+
+// forgetStaleGuests repeats that step of the manual. The new node may have data by now, so no discard is confirmed.
+func (s *scenario) forgetStaleGuests() {
+	s.staleGuests = slices.DeleteFunc(s.staleGuests, func(m *machine) bool {
+		return !s.linked || s.run(command{on: s.console(s.other(m.site)), args: []string{"site", "remove", m.site.name, "--guest", m.name}, gentle: true})
+	})
 }
 
 func (s *scenario) replaceMember() { s.replace(s.target(s.removable())) }

@@ -70,6 +70,7 @@ func (s *scenario) rebuild(up bool) {
 	for _, m := range s.all(func(m *machine) bool { return m.member && m.blank }) {
 		s.replace(m)
 	}
+	s.forgetStaleGuests()
 	if s.siteLost(s.remote()) {
 		s.rebuildSite(s.remote())
 	}

@@ -42,6 +42,7 @@ type scenario struct {
 	lastCommand   string
 	overwritten   []*machine            // a command lets the product overwrite their replicas at any moment
 	savedOn       map[string][]*machine // for each write, the nodes that listed it in a divergent set at the last audit
+	staleGuests   []*machine            // replaced or removed while the other site could not be told
 	stopped       bool                  // by "service stop"
 	moveTried     bool                  // the other site may have taken the service since it last started
 	dataDestroyed bool
