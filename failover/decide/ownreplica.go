@@ -46,6 +46,12 @@ func (c *Core) onOwnReplica(e OwnReplica) {
 	}
 }
 
+// Distrusts reports whether a node has said that its replica of a service starts only by force.
+func (c *Core) Distrusts(no cluster.ServiceNo, node cluster.MemberNo) bool {
+	v := c.find(no)
+	return v != nil && c.facts(v).Reports[node].Replica == cluster.ReplicaDistrusted
+}
+
 // unstickForStandby ends the sticky state of a released service whose replica is lost, so that a standby can take over. Only the
 // holder knows that it has acknowledged nothing alone.
 func (c *Core) unstickForStandby(v *service) {

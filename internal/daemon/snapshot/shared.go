@@ -99,7 +99,7 @@ func lockOf(c *decide.Core, v *state.Service) *api.SiteLock {
 	}
 	for _, n := range able.List() {
 		may := l.MayHold(&st.Group, lock.Holder{Node: n, Inc: st.Group.Admission(n).Inc}) == lock.Accepted
-		if up(n) && (may || powerLoss) && (!l.Sticky || n == l.Holder.Node) {
+		if up(n) && (may || powerLoss) && (!l.Sticky || n == l.Holder.Node) && !c.Distrusts(v.No, n) {
 			out.Candidates = append(out.Candidates, st.MemberName(n))
 		}
 	}

@@ -6,8 +6,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
+	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/daemon/daemontest"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
@@ -32,6 +34,9 @@ func TestWhatTheLogSaysAboutAServiceWithTwoSites(t *testing.T) {
 		"Candidates:[a b] LastActive:a LastActiveUp:true", "!Barred:", "!Release:")
 	when("automatic", edit(func(s *state.Service) { s.Lock.Ticket.Mode = ticket.Automatic }), "Failover:automatic")
 	when("standby behind", func(c rig) { c.SetInSync("db", "a") }, "Candidates:[a]")
+	when("standby distrusted", func(c rig) {
+		c.SetReport("db", "b", func(r *decide.Report) { r.Replica = cluster.ReplicaDistrusted })
+	}, "Candidates:[a]")
 	when("no data", func(c rig) {
 		c.ApplySpec(daemontest.Service("db", `remote "lyon" { nodes = ["x"] }`))
 		c.SetInSync("db")
