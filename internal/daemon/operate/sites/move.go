@@ -117,6 +117,9 @@ func (b *Handlers) expect(ctx context.Context, from site.Caller, k site.Block) (
 	if _, err := b.mover.SharedWith(from.Site, k.Service); err != nil {
 		return nil, err
 	}
+	if slices.Contains(from.RolledBack, k.Service) { // its spec is not copied, and this site's belongs to the data that it has
+		return nil, nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, commit.PassesWithin)
 	defer cancel()
 	if !b.News.Wait(ctx, func() bool { return specs.BlockOf(b.specText(), k.Service) == k.Text }) {

@@ -125,3 +125,11 @@ func TestTheHeirWaitsForTheLatestSpec(t *testing.T) {
 	try("arrives", Block("db", "a b", Check, Remote), `took=1s`, After(time.Second, sharedDB(Check)))
 	try("does not arrive", Block("db", "a b", Check, Remote), `failed~has not received the latest spec`)
 }
+
+func TestTheSpecOfARestoredSiteIsNotAwaited(t *testing.T) {
+	try := query(t, func(b *Handlers, ctx context.Context, restored []string) (any, error) {
+		return b.expect(ctx, site.Caller{Site: "lyon", RolledBack: restored}, site.Block{Service: "db", Text: "an older spec"})
+	})
+	try("restored", []string{"db"}, `!failed`, atLyon)
+	try("another service", []string{"web"}, `failed~has not received the latest spec`, atLyon)
+}
