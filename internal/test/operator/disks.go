@@ -110,7 +110,8 @@ func (s *scenario) writeOff(destroyed ...*machine) {
 	others := s.all(func(m *machine) bool {
 		return m.replica() && !slices.Contains(destroyed, m) && (!slices.Contains(s.overwritten, m) || m == s.active())
 	})
-	gone := absentFrom(others, s.judge.kept())
+	// A write at the very moment of a restore point is not among the kept ones, but is owed if the rewound service has it.
+	gone := slices.CompactFunc(absentFrom(others, append(s.judge.kept(), s.judge.owed()...)), func(a, b ack) bool { return a.name() == b.name() })
 	// A write that only divergent sets had is gone with them, even if an unused journal segment elsewhere still has its bytes.
 	for _, a := range s.judge.kept() {
 		holders, saved := s.savedOn[a.name()]
