@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// FAN_CLOSE_WRITE would also reveal stores through a mapping, but it names whoever closes a file last, which can be a child of this process.
+	// FAN_CLOSE_WRITE would also reveal stores through a mapping, but it reports the last process to close a file, which can be a child of this process.
 	changeEvents = unix.FAN_MODIFY | unix.FAN_ATTRIB | unix.FAN_CREATE | unix.FAN_DELETE | unix.FAN_MOVE | unix.FAN_MOVE_SELF
 	// ramPerDirectory limits the number of watched directories, because each keeps about 1 KiB of kernel memory in use.
 	ramPerDirectory = 32 << 10
