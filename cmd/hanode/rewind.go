@@ -68,7 +68,8 @@ func rewindMarkCmd(e *env) *cobra.Command {
 		Use:   "mark SERVICE NAME",
 		Short: "Set a bookmark, which is a named restore point",
 		Long: `Sets a bookmark at the same position on all replicas. The before-mark hooks run first, and the
-after-mark hooks always run afterwards. A name that is used again refers to the newest bookmark.`,
+after-mark hooks always run afterwards. A name that is used again refers to the newest bookmark.
+The command waits for the archives, and fails if none of them confirms the bookmark.`,
 		Example:           "  hanode rewind mark db before-upgrade",
 		Args:              cli.Args("SERVICE", "NAME"),
 		ValidArgsFunction: e.completeServices,
@@ -77,7 +78,7 @@ after-mark hooks always run afterwards. A name that is used again refers to the 
 			_, err := rewindCall(ctx, e, api.OpRewindMark, r, func(w io.Writer, p *api.RestorePoint) {
 				fmt.Fprintf(w, "Marked %s at %s.\n", r.Service, ui.PointText(*p, e.Screen()))
 				for _, node := range p.NotRecording {
-					fmt.Fprintf(w, "Warning: the archive on %s was not recording, so it may never get this bookmark. See hanode rewind list %s.\n", ui.Clean(node), r.Service)
+					fmt.Fprintf(w, "Warning: the archive on %s has not confirmed this bookmark, and may never get it. See hanode rewind list %s.\n", ui.Clean(node), r.Service)
 				}
 			})
 			return err

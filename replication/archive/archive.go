@@ -119,9 +119,10 @@ type Archive struct {
 	marks        map[string]uint64 // the delta file that the newest bookmark of each name needs
 	historyBytes int64
 	points       delta.Timeline
-	firstPoint   uint64           // serial number of points[0]
-	savedPoints  int              // how many of points are unchanged in meta
-	savedPos     cluster.Position // of the mirror
+	firstPoint   uint64             // serial number of points[0]
+	savedPoints  int                // how many of points are unchanged in meta
+	savedPos     cluster.Position   // of the mirror
+	unsavedMarks []cluster.Position // bookmarks that are only in memory, and therefore not listed
 	flushed      time.Duration
 	counted      time.Duration // uptime that st.Running includes
 	space        space

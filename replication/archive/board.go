@@ -81,6 +81,7 @@ func (a *Archive) publish() {
 		t := a.timeline()
 		b.ranges, b.gaps = t.Ranges()
 		b.bookmarks, b.summarized, b.stale = t.Bookmarks(), now, false
+		b.bookmarks = slices.DeleteFunc(b.bookmarks, func(f delta.Found) bool { return slices.Contains(a.unsavedMarks, f.Pos) })
 	}
 	b.minFree.Store(a.space.minFree)
 	b.update(func() {

@@ -133,6 +133,7 @@ func (a *Archive) commit() error {
 	})
 	if err == nil {
 		a.savedPoints, a.savedPos, a.expired = len(a.points), a.st.Pos, map[uint64]bool{}
+		a.unsavedMarks, a.board.stale = nil, true
 	}
 	return err
 }

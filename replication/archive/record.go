@@ -391,6 +391,7 @@ func (s *session) pullBatch() (applied uint64, err error) {
 			if p, ok := a.head(); ok && op.Kind == replication.Mark && op.Name != "" {
 				p.Bookmark, p.MarkedAt, p.Until = op.Name, op.Time, p.From-1
 				a.addPoint(p)
+				a.unsavedMarks = append(a.unsavedMarks, p.Pos)
 				if err := a.flush(); err != nil { // a bookmark that is listed must survive a crash
 					return err
 				}

@@ -276,3 +276,28 @@ func TestAChangeOfVolumesKeepsTheSourceOfAPatch(t *testing.T) {
 	}
 	w.wantPoint(delta.AtPosition(source))
 }
+
+func TestABookmarkIsListedOnlyWhenItIsOnDisk(t *testing.T) {
+	w, id := withFile(t)
+	w.overwrite(id, 1)
+	w.write(id, 0, 10)
+	w.must(w.follow())
+	w.free = 0
+	w.between = func() {
+		if w.a.Status().Phase == Paused {
+			w.cancel()
+		}
+	}
+	w.do(*replication.BookmarkOf("good", w.now.UnixNano()))
+	if w.follow() == nil {
+		t.Fatal("the archive has not paused")
+	}
+	if listed := w.a.Status().Bookmarks; len(listed) != 0 {
+		t.Errorf("bookmarks during the pause: %v", listed)
+	}
+	w.free = 1 << 40
+	w.must(w.a.WaitFor(w.Context(), w.pos()))
+	if listed := w.a.Status().Bookmarks; len(listed) != 1 {
+		t.Errorf("bookmarks after the pause: %v", listed)
+	}
+}

@@ -120,7 +120,7 @@ func TestThePageAboutRewind(t *testing.T) {
 	o.sh(standby, "cat /dev/zero > /srv/archive/filler")
 	o.types(active, write)
 	o.sees(standby, "hanode alarm list", "rewind-gap", siteWait)
-	o.sees(active, "hanode rewind mark db full", "the archive on "+standby+" was not recording", siteWait) // refused until its own recorder is back
+	o.sees(active, "hanode rewind mark db full", "the archive on "+standby+" has not confirmed", siteWait) // refused until its own recorder is back
 	o.types(standby, "rm /srv/archive/filler")
 	o.sees(standby, "hanode rewind list db --local", "recording", siteWait)
 	o.sees(active, "hanode rewind list db --local", "recording", siteWait)

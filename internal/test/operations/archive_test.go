@@ -58,7 +58,7 @@ func TestAReadWaitsForARepairFromTheOtherSite(t *testing.T) {
 		bubble.Do(e.a, api.OpRewindMark, api.MarkRequest{Service: "db", Name: "good"})
 		write("bad")(e)
 		e.awaitFile(e.x, "bad")
-		e.damageArchive(e.x, "data/*/*")
+		e.damageArchive(e.x, "data/0/1") // the first content, which the replica no longer has
 		s := expect(e, e.x, api.OpRewindOpen, api.OpenRequest{PointQuery: atBookmark})
 		e.equal("the file in the snapshot", read(e.x, s.Paths["data"]+"/file"), "good")
 		e.awaitStatus(e.x, "alarms[rewind-damaged].text~at site paris")
@@ -75,5 +75,14 @@ func TestTheOnlyCopyOfARestorePointIsNotClosedByAccident(t *testing.T) {
 		expect(e, e.a, api.OpRewindTo, api.RewindToRequest{Service: "db", When: "good", NoUndo: true}, "rewound.files=1", "!rewound.undo~before")
 		e.awaitFile(e.b, "good")
 		expect(e, e.a, api.OpRewindClose, api.CloseRequest{Order: discard, Service: "db"}, "point.bookmark=good")
+	})
+}
+
+func TestEveryArchiveHasABookmarkWhenTheCommandReturns(t *testing.T) {
+	scenario(t, steps{linked, shared(withVolume, withRewind)}, func(e *env) {
+		await(e, e.a, api.OpRewindList, archivesOfDB, "nodes[a].state=recording", "nodes[x].state=recording")
+		time.Sleep(5 * time.Second) // idle recorders poll less often
+		expect(e, e.a, api.OpRewindMark, api.MarkRequest{Service: "db", Name: "good"}, "!not_recording~")
+		expect(e, e.x, api.OpRewindList, api.RewindQuery{Service: "db", Local: true}, "nodes[x].bookmarks[x].bookmark=good")
 	})
 }

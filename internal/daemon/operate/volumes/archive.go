@@ -3,7 +3,6 @@ package volumes
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"path"
 	"path/filepath"
@@ -13,19 +12,15 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/local"
 	"github.com/hanode/hanode/internal/daemon/restorepoints"
 	"github.com/hanode/hanode/internal/daemon/site"
 	"github.com/hanode/hanode/replication/delta"
 	"github.com/hanode/hanode/replication/recorder"
-	"github.com/hanode/hanode/replication/server"
 )
 
 const (
 	openDefault, openMax = 4 * time.Hour, 7 * 24 * time.Hour
 	findDefault, findMax = 50, 1000
-	// markWait limits the wait for the bookmark's record, and then for this node's recorder.
-	markWait = 30 * time.Second
 )
 
 // RewindList lists the restore points of a service.
@@ -84,107 +79,6 @@ func (b *Handlers) RewindResolve(ctx context.Context, q api.PointQuery) (*api.Re
 	}
 	p := b.Points.PointOf(f)
 	return &p, nil
-}
-
-// RewindMark sets a bookmark. It runs on the active node, and then waits a moment for the recorder of the node that was asked.
-func (b *Handlers) RewindMark(ctx context.Context, r api.MarkRequest) (*api.RestorePoint, error) {
-	sv, err := b.Points.ArchivedService(r.Service)
-	if err != nil {
-		return nil, err
-	}
-	if err := delta.CheckBookmark(r.Name); err != nil {
-		return nil, api.Errorf(api.CodeUsage, "%w", err)
-	}
-	if strings.HasPrefix(r.Name, "before-rewind-") {
-		return nil, api.Errorf(api.CodeUsage, "names that start with before-rewind- are reserved for hanode rewind to; choose another name")
-	}
-	if err := b.Commits.HeldHere("a bookmark", r.Service); err != nil {
-		return nil, err
-	}
-	var missing []string
-	if r.Via == "" { // before the bookmark is set, because an archive that starts to record afterwards does not get it
-		if list, err := b.Points.Archives(ctx, r.Service); err == nil {
-			if err := refuseUnrecordedMark(list); err != nil {
-				return nil, err
-			}
-			missing = notRecording(list)
-		}
-	}
-	var point *api.RestorePoint
-	switch t, s := b.Cluster.Snapshot().Tenant(r.Service), b.Local.Service(r.Service); {
-	case t.Holder != nil && !t.Here && r.Via == "" && !t.Stopped:
-		c := b.Peers.Forward(t.Holder)
-		defer c.Close()
-		point, err = api.OpRewindMark.Get(ctx, c, r)
-	case s == nil || s.Copies() == nil || !s.Copies().Leads():
-		return nil, api.Refusal("cannot set a bookmark of "+r.Service, "the service is not running, or is being moved", "try again when it is active, or note the time instead")
-	case r.Plan:
-		return &api.RestorePoint{Node: b.Self, Bookmark: r.Name}, nil
-	default:
-		point, err = b.mark(ctx, s, r)
-	}
-	if err == nil && !r.Plan && r.Via == "" && sv.ArchivesOn(b.Self) && b.Points.ArchiveSummary(r.Service).State == api.ArchiveRecording {
-		ctx, cancel := context.WithTimeout(ctx, markWait)
-		defer cancel()
-		at := point.Position // the bookmark is set even if this recorder misses it
-		b.Points.Recorder(r.Service).WaitFor(ctx, cluster.Position{Epoch: cluster.Epoch(at.Epoch), Gen: cluster.Generation(at.Generation), Seq: at.Sequence})
-	}
-	if err == nil {
-		point.NotRecording = missing
-	}
-	return point, err
-}
-
-func notRecording(list *api.Archives) (nodes []string) {
-	for _, a := range list.Nodes {
-		if a.State != api.ArchiveRecording {
-			nodes = append(nodes, a.Node)
-		}
-	}
-	return nodes
-}
-
-// refuseUnrecordedMark refuses a bookmark while an archive is paused and none is recording. A script would continue without a restore point.
-func refuseUnrecordedMark(list *api.Archives) error {
-	var paused []string
-	for _, a := range list.Nodes {
-		switch a.State {
-		case api.ArchiveRecording:
-			return nil
-		case api.ArchivePaused:
-			paused = append(paused, "the archive on "+a.Node+" is paused: "+a.Why)
-		}
-	}
-	if len(paused) == 0 {
-		return nil
-	}
-	return api.Refusal("cannot set a bookmark of "+list.Service+", because no node is recording", strings.Join(paused, "; "), "fix the cause, and wait until hanode rewind list "+list.Service+" shows recording")
-}
-
-func (b *Handlers) mark(ctx context.Context, s local.Service, r api.MarkRequest) (*api.RestorePoint, error) {
-	var found server.Bookmarked
-	marked, err := s.AroundMark(ctx, r.Name, func() error {
-		ctx, cancel := context.WithTimeout(ctx, markWait)
-		defer cancel()
-		name, _ := json.Marshal(r.Name) // a string cannot fail
-		result, err := s.Copies().Order(ctx, server.Order{What: server.OrderBookmark, Args: name})
-		if err != nil {
-			return err
-		}
-		return json.Unmarshal(result, &found)
-	})
-	point := b.Points.PointOf(found)
-	if marked {
-		b.Log.Info("set a bookmark", "service", r.Service, "name", r.Name, "position", point.When, "by", r.Who, "reason", r.Reason)
-	}
-	switch {
-	case err == nil:
-		return &point, nil
-	case marked:
-		return nil, &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("the bookmark %s was set at position %s, but a hook failed afterwards", r.Name, point.When), Why: err.Error(),
-			Do: "check that " + r.Service + " has resumed whatever the before-mark hooks suspended"}
-	}
-	return nil, &api.Error{Code: api.CodeFailed, What: "the bookmark " + r.Name + " was not set", Why: err.Error(), Do: "fix the cause, and repeat the command"}
 }
 
 // RewindOpen mounts a restore point.

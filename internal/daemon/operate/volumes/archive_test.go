@@ -44,9 +44,13 @@ func TestSettingABookmark(t *testing.T) {
 	try := query(t, (*Handlers).RewindMark, archived, ServerReturns(server.Bookmarked{Pos: cluster.Position{Seq: 8}}))
 	r := api.MarkRequest{Service: "db", Name: "good"}
 	paused := api.Archive{Node: "b", State: api.ArchivePaused}
-	try("here", r, `call~server*"good" > call=recorder wait | recorder.Pos.Seq=8 | NotRecording=b`, onA,
-		Archives(api.Archive{Node: "a", State: api.ArchiveRecording}, paused))
-	try("forwarded", r, `b.Name=good | call=recorder wait`, onB, Peer("b", api.OpRewindMark, &api.RestorePoint{}))
+	has := api.Archive{Node: "a", State: api.ArchiveRecording, Bookmarks: []api.RestorePoint{{Bookmark: "good", Position: api.Position{Sequence: 8}}}}
+	behind := api.Archive{Node: "b", State: api.ArchiveRecording, Bookmarks: []api.RestorePoint{{Bookmark: "good", Position: api.Position{Sequence: 3}}}}
+	try("one archive stays behind", r, `NotRecording=b`, onA, Archives(has, behind))
+	try("the only archive stays behind", r, `failed~no archive of db has confirmed`, onA, Archives(behind))
+	try("initial copy", r, `failed~on a is syncing: first copy`, onA, Archives(api.Archive{Node: "a", State: "syncing", Why: "first copy"}))
+	try("here", r, `call~server*"good" > call=recorder wait | recorder.Pos.Seq=8 | NotRecording=b`, onA, Archives(has, paused))
+	try("forwarded", r, `b.Name=good | call=recorder wait`, onB, Archives(has), Peer("b", api.OpRewindMark, &has.Bookmarks[0]))
 	try("plan", api.MarkRequest{Order: Plan, Service: "db", Name: "good"}, `Bookmark=good | !call~server`, onA)
 	try("no archive", r, `not-found`, db(Volume))
 	try("invalid name", api.MarkRequest{Service: "db", Name: "a b"}, `usage`)
