@@ -118,15 +118,11 @@ func TestAResyncWhileAVolumeIsRemovedKeepsTheEvidenceOfItsFiles(t *testing.T) {
 	for _, course := range []string{"only on a", "unfinished resync", "replicated"} {
 		replicated := course == "replicated"
 		simulate(t, func(b *testbed) {
-			change := func(volumes ...string) {
-				b.a.setVolumes(volumes...)
-				b.b.setVolumes(volumes...)
-			}
 			b.pair()
 			b.a.adopt("logs", 2)
 			b.a.spec.Adopted = []string{"logs"}
 			b.b.kill()
-			change("data", "logs")
+			b.setVolumesOnBoth("data", "logs")
 			b.a.open().promote()
 			if b.a.spec.Adopted = nil; replicated {
 				b.b.open()
@@ -135,12 +131,12 @@ func TestAResyncWhileAVolumeIsRemovedKeepsTheEvidenceOfItsFiles(t *testing.T) {
 			b.a.kill()
 			b.b.open().force()
 			b.b.crashWith(createOp(2, "later"))
-			change("data")
+			b.setVolumesOnBoth("data")
 			b.b.open().promote()
 			b.a.open()
 			b.settle()
 			b.a.editState(func(st *journal.State) { st.Inconsistent = course == "unfinished resync" })
-			change("data", "logs")
+			b.setVolumesOnBoth("data", "logs")
 			b.b.open().promote()
 			if b.a.open(); !replicated {
 				b.a.awaitHeld("volume logs")
@@ -154,22 +150,18 @@ func TestAResyncWhileAVolumeIsRemovedKeepsTheEvidenceOfItsFiles(t *testing.T) {
 
 func TestAForcedReplicaKeepsItsWritesInAVolumeThatWasRemovedElsewhere(t *testing.T) {
 	simulate(t, func(b *testbed) {
-		change := func(volumes ...string) {
-			b.a.setVolumes(volumes...)
-			b.b.setVolumes(volumes...)
-		}
-		change("data", "logs")
+		b.setVolumesOnBoth("data", "logs")
 		b.pair()
 		b.b.kill()
 		b.a.crashWith(createOp(2, "only-on-a"))
 		b.b.open().force()
 		b.b.crashWith(createOp(2, "only-on-b"))
-		change("data")
+		b.setVolumesOnBoth("data")
 		b.a.open().force()
 		b.b.open()
 		b.settle()
 		b.a.kill()
-		change("data", "logs")
+		b.setVolumesOnBoth("data", "logs")
 		b.b.open().force()
 		b.a.open().awaitHeld("volume logs")
 	})
@@ -316,4 +308,9 @@ func TestADistrustedReplicaWithWritesOfItsOwnIsHeld(t *testing.T) {
 			wantEqual(b, "reached", b.a.stored().Reached.Seq, 0)
 		})
 	}
+}
+
+func (b *testbed) setVolumesOnBoth(volumes ...string) {
+	b.a.setVolumes(volumes...)
+	b.b.setVolumes(volumes...)
 }
