@@ -84,7 +84,8 @@ func (l *life) insist(next lifeSpec) {
 		listedFirst[next.nodes[0]] = true
 		first := listFirstPattern.FindStringSubmatch(string(res.Stderr))
 		circular := first != nil && listedFirst[first[1]] // each of two nodes has files that the other does not
-		if (first == nil || circular || impatient) && strings.Contains(string(res.Stderr), discardFlag) && !l.applied.exists {
+		harmless := !l.applied.exists || strings.Contains(string(res.Stderr), "at risk: the restore points")
+		if (first == nil || circular || impatient) && strings.Contains(string(res.Stderr), discardFlag) && harmless {
 			if res = l.tryApply(next, discardFlag, service); res.Exit == 0 {
 				l.count("confirmed discard: apply")
 				return
