@@ -47,7 +47,8 @@ func TestSettingABookmark(t *testing.T) {
 	has := api.Archive{Node: "a", State: api.ArchiveRecording, Bookmarks: []api.RestorePoint{{Bookmark: "good", Position: api.Position{Sequence: 8}}}}
 	behind := api.Archive{Node: "b", State: api.ArchiveRecording, Bookmarks: []api.RestorePoint{{Bookmark: "good", Position: api.Position{Sequence: 3}}}}
 	try("one archive stays behind", r, `NotRecording=b`, onA, Archives(has, behind))
-	try("the only archive stays behind", r, `failed~no archive of db has confirmed`, onA, Archives(behind))
+	try("the only archive stays behind", r, `failed~no archive of db has confirmed*not reached it`, onA, Archives(behind))
+	try("gap", r, `failed~b was not recording`, onA, Archives(api.Archive{Node: "b", State: api.ArchiveRecording, Ranges: []api.RestoreRange{{From: api.At(Epoch)}}}))
 	try("initial copy", r, `failed~on a is syncing: first copy`, onA, Archives(api.Archive{Node: "a", State: "syncing", Why: "first copy"}))
 	try("here", r, `call~server*"good" > call=recorder wait | recorder.Pos.Seq=8 | NotRecording=b`, onA, Archives(has, paused))
 	try("forwarded", r, `b.Name=good | call=recorder wait`, onB, Archives(has), Peer("b", api.OpRewindMark, &has.Bookmarks[0]))

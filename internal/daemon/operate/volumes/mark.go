@@ -82,11 +82,17 @@ func (b *Handlers) awaitMark(ctx context.Context, sv *cluster.ServiceSpec, mark 
 		var missing, states []string
 		expected := false
 		for _, a := range list.Nodes {
-			if !slices.ContainsFunc(a.Bookmarks, func(p api.RestorePoint) bool { return p.Position == mark.Position }) {
-				missing = append(missing, a.Node)
+			switch {
+			case slices.ContainsFunc(a.Bookmarks, func(p api.RestorePoint) bool { return p.Position == mark.Position }):
+				continue
+			case a.State != api.ArchiveRecording:
 				states = append(states, strings.TrimSuffix(fmt.Sprintf("the state on %s is %s: %s", a.Node, a.State, a.Why), ": "))
-				expected = expected || a.State == api.ArchiveRecording
+			case len(a.Ranges) > 0 && a.Ranges[len(a.Ranges)-1].From.After(mark.Time.Time):
+				states = append(states, a.Node+" was not recording when the bookmark was set")
+			default:
+				states, expected = append(states, "the recorder on "+a.Node+" has not reached it yet"), true
 			}
+			missing = append(missing, a.Node)
 		}
 		switch recorded, waited := len(missing) < len(list.Nodes), time.Since(start); {
 		case recorded && (!expected || waited >= markWait):
