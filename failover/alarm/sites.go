@@ -54,8 +54,8 @@ var (
 		Text:    "a service from site {object} cannot be added to the spec of this site: {why}",
 		Remedy:  "change the spec at either site; hanode retries automatically",
 		Section: SiteSection,
-		Meaning: "A service from the other site conflicts with the spec of this site.",
-		Action:  "Change the name, address or path given in the alarm."})
+		Meaning: "A service from the other site conflicts with the spec of this site, or has an older block that could delete restore points.",
+		Action:  "Change the name, address or path given in the alarm, or apply the newer block at the other site."})
 
 	SiteDiffers = declare(Kind{Code: "site-differs", Severity: Warn, Ends: WithService,
 		Text:    "{object} might fail to start at its other site: {why}",
@@ -77,7 +77,7 @@ var (
 		Remedy:  "if you still want the change, apply it again with hanode spec edit at the site that owns {object}",
 		Section: SiteSection,
 		Meaning: "A spec change had not reached the other site when that site took over the service, so the change " +
-			"was reverted.",
+			"was reverted. Restoring a site from an older backup has the same effect.",
 		Action: "Find the change with `hanode spec show VERSION`, and apply it again at the site that owns the " +
 			"service.",
 		Clears: "After 24 hours"})

@@ -33,10 +33,17 @@ type Archives struct {
 	// Repair repairs an archive from those of other nodes. It is set before Run.
 	Repair func(ctx context.Context, service string) error
 
-	mu      sync.Mutex
-	keepers map[string]*archiveKeeper
-	wanted  map[string]*cluster.ServiceSpec
-	changed chan struct{}
+	mu        sync.Mutex
+	keepers   map[string]*archiveKeeper
+	wanted    map[string]*cluster.ServiceSpec
+	lifetimes map[string]Lifetime
+	changed   chan struct{}
+}
+
+// Lifetime changes whenever a service or all of its volumes are removed and added again. Both fields are from state.Service.
+type Lifetime struct {
+	No    cluster.ServiceNo
+	Files uint32
 }
 
 // NewArchives starts nothing: Run does.
@@ -46,10 +53,10 @@ func NewArchives() *Archives {
 
 // Set takes the services of this node. If one of them no longer has an archive here, that archive is deleted.
 // The archive of a service that is missing from the list stays on disk, like its replica.
-func (a *Archives) Set(services []cluster.ServiceSpec) {
+func (a *Archives) Set(services []cluster.ServiceSpec, lifetimes map[string]Lifetime) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.wanted = map[string]*cluster.ServiceSpec{}
+	a.wanted, a.lifetimes = map[string]*cluster.ServiceSpec{}, lifetimes
 	for _, s := range services {
 		if len(s.Volumes) > 0 {
 			a.wanted[s.Name] = &s
@@ -81,7 +88,7 @@ func (a *Archives) Run(ctx context.Context, w *World, root *cgroup.Root) {
 			}
 		}
 		for name, k := range a.keepers {
-			k.set(a.wanted[name])
+			k.set(a.wanted[name], a.lifetimes[name])
 		}
 		a.mu.Unlock()
 	}
@@ -128,22 +135,30 @@ type archiveKeeper struct {
 	changed chan struct{}
 	damaged chan uint64 // receives the number of findings while the archive needs a repair
 
-	recorded time.Time // when it was last seen recording, or was first wanted
+	recorded   time.Time // when it was last seen recording, or was first wanted
+	configured Lifetime  // to which the configuration that run uses belongs
 
-	mu   sync.Mutex
-	spec *cluster.ServiceSpec // nil: this node does not have the service
-	last *recorder.Status
-	err  error
+	mu       sync.Mutex
+	spec     *cluster.ServiceSpec // nil: this node does not have the service
+	lifetime Lifetime
+	last     *recorder.Status
+	err      error
 }
 
-func (k *archiveKeeper) set(s *cluster.ServiceSpec) {
+func (k *archiveKeeper) set(s *cluster.ServiceSpec, lifetime Lifetime) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.spec = s
+	k.spec, k.lifetime = s, lifetime
 	select {
 	case k.changed <- struct{}{}:
 	default:
 	}
+}
+
+func (k *archiveKeeper) currentLifetime() Lifetime {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.lifetime
 }
 
 func (k *archiveKeeper) path(name string) string {
@@ -171,7 +186,11 @@ func (k *archiveKeeper) config() (cfg recorder.Config, hosted bool) {
 
 func (k *archiveKeeper) run(ctx context.Context) {
 	for backoff := time.Duration(0); ctx.Err() == nil; {
+		k.configured = k.currentLifetime()
 		cfg, hosted := k.config()
+		if k.configured != k.currentLifetime() {
+			continue
+		}
 		var retry <-chan time.Time
 		var err error
 		if hosted {
@@ -223,13 +242,17 @@ func (k *archiveKeeper) checkUnneeded(dir string) error {
 }
 
 // relocate deletes the archive that this node had in another directory, and remembers the present one.
+// It leaves the archive of an earlier lifetime, because apply has not asked for a confirmation to delete that.
 func (k *archiveKeeper) relocate(dir string) error {
 	note := k.path("dir")
 	former, _ := os.ReadFile(note)
-	if string(former) == dir {
+	lifetime := fmt.Sprintf("%d.%d", k.configured.No, k.configured.Files)
+	formerLifetime, _ := os.ReadFile(k.path("lifetime"))
+	same := string(formerLifetime) == lifetime
+	if string(former) == dir && (same || dir == "") {
 		return nil
 	}
-	if len(former) > 0 {
+	if len(former) > 0 && same {
 		if err := k.checkUnneeded(string(former)); err != nil {
 			return err
 		}
@@ -241,7 +264,10 @@ func (k *archiveKeeper) relocate(dir string) error {
 	if err := os.MkdirAll(filepath.Dir(note), 0o700); err != nil {
 		return err
 	}
-	return os.WriteFile(note, []byte(dir), 0o600)
+	if err := os.WriteFile(note, []byte(dir), 0o600); err != nil {
+		return err
+	}
+	return os.WriteFile(k.path("lifetime"), []byte(lifetime), 0o600)
 }
 
 // supervise runs one recorder. It returns nil if it has stopped the recorder itself.
@@ -263,7 +289,7 @@ func (k *archiveKeeper) supervise(ctx context.Context, cfg recorder.Config) erro
 	defer poll.Stop()
 	for sent := (recorder.Config{}); ctx.Err() == nil; {
 		next, _ := k.config()
-		if next.Dir != cfg.Dir {
+		if next.Dir != cfg.Dir || k.configured != k.currentLifetime() {
 			break
 		}
 		control.SetWriteDeadline(time.Now().Add(recorderWait))

@@ -35,7 +35,7 @@ func (r *rig) runArchives(record func(control io.Reader) error) (a *Archives, st
 		return ours, exited
 	}
 	a = NewArchives()
-	a.Set([]cluster.ServiceSpec{r.spec})
+	a.Set([]cluster.ServiceSpec{r.spec}, nil)
 	ctx, cancel := context.WithCancel(r.Context())
 	var running sync.WaitGroup
 	running.Go(func() { a.Run(ctx, &r.v.World, cgroup.Simulated(r.TempDir())) })
@@ -73,7 +73,7 @@ func TestAnArchiveIsDeletedOnlyIfItsServiceStaysWithoutIt(t *testing.T) {
 			next := r.spec
 			next.Rewind = new(cluster.RewindSpec)
 			c.change(&next)
-			a.Set([]cluster.ServiceSpec{next})
+			a.Set([]cluster.ServiceSpec{next}, nil)
 			if r.pass(time.Minute); !exists(dir) {
 				t.Errorf("%s: the archive was deleted although the replica may have a patch", name)
 			}
@@ -105,7 +105,7 @@ func TestARecorderThatKeepsExitingIsRestartedAndReported(t *testing.T) {
 			_, err := a.Status(service)
 			r.wantText(err, why)
 		}
-		a.Set(nil)
+		a.Set(nil, nil)
 		synctest.Wait()
 		r.wantAlarm(nil, "")
 	})
@@ -184,7 +184,7 @@ func TestAHungRecorderIsKilledAndDelaysShutdownOnlyBriefly(t *testing.T) {
 		control.Conn, _ = net.Pipe()
 		r.v.EmbedRecorder = func() (net.Conn, <-chan error) { return control, nil }
 		k := r.archiveKeeper()
-		a.Set([]cluster.ServiceSpec{r.spec})
+		a.Set([]cluster.ServiceSpec{r.spec}, nil)
 		ctx, took := r.within(5500*time.Millisecond), make(chan time.Duration)
 		go func() { took <- timed(func() { a.Run(ctx, k.World, k.root) }) }()
 		r.pass(recorderWait)

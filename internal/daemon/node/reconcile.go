@@ -49,6 +49,7 @@ type wanted struct {
 	spec   cluster.ServiceSpec
 	paused []state.CheckPause
 	macs   []cluster.MAC // of spec.VIPs
+	files  uint32        // see state.Service
 }
 
 // wantedHere are the services that this node is to have, and whether the log has admitted this run.
@@ -64,7 +65,7 @@ func (n *Node) wantedHere() (want []wanted, joined bool) {
 		for i := range st.Services {
 			s := &st.Services[i]
 			if spec := out.spec.Service(s.Name); spec != nil && (s.Lock.Eligible.Has(c.Self()) || c.Holds(s.No)) {
-				out.want = append(out.want, wanted{s.No, *spec, slices.Clone(s.Paused), s.MACs(spec)})
+				out.want = append(out.want, wanted{s.No, *spec, slices.Clone(s.Paused), s.MACs(spec), s.Files})
 			}
 		}
 		return out
@@ -112,10 +113,12 @@ func (n *Node) apply(ctx context.Context, want []wanted) error {
 		return slices.ContainsFunc(want, func(w wanted) bool { return w.spec.Name == service && len(w.spec.Memories) > 0 })
 	})
 	specs := make([]cluster.ServiceSpec, len(want))
+	lifetimes := map[string]data.Lifetime{}
 	for i := range want {
 		specs[i] = n.localSpec(want[i].spec)
+		lifetimes[specs[i].Name] = data.Lifetime{No: want[i].no, Files: want[i].files}
 	}
-	n.archives.Set(specs)
+	n.archives.Set(specs, lifetimes)
 	if err := n.tellSystemd(ctx, specs); err != nil {
 		errs = errors.Join(errs, err)
 	}

@@ -86,3 +86,43 @@ func TestEveryArchiveHasABookmarkWhenTheCommandReturns(t *testing.T) {
 		expect(e, e.x, api.OpRewindList, api.RewindQuery{Service: "db", Local: true}, "nodes[x].bookmarks[x].bookmark=good")
 	})
 }
+
+func TestAnOlderBlockFromTheOtherSiteDoesNotDeleteAnArchive(t *testing.T) {
+	scenario(t, steps{linked, shared(withVolume), write("good"), atLyon}, func(e *env) {
+		newer := e.Spec(header + block("db", "a b", withVolume, toLyon, withRewind))
+		e.Isolate(e.x)
+		e.x.Apply(newer)
+		await(e, e.x, api.OpRewindList, archivesOfDB, "nodes[x].state=recording")
+		bubble.Do(e.x, api.OpRewindMark, api.MarkRequest{Service: "db", Name: "good"})
+		killLyon(e)
+		expect(e, e.a, api.OpSiteFailover, lyonIsOff)
+		e.Heal()
+		e.x.Start()
+		e.awaitStatus(e.x, "alarms[site-spec].text~could delete restore points")
+		e.Until("a node at paris accepts a write", func() bool { return e.a.WriteFile(dataFile, "later") == nil || e.b.WriteFile(dataFile, "later") == nil })
+		e.awaitFile(e.x, "later")
+
+		e.a.Apply(newer)
+		e.awaitStatus(e.x, "!alarms.code=site-spec")
+		expect(e, e.x, api.OpRewindList, archivesOfDB, "nodes[x].bookmarks[x].bookmark=good")
+
+		without := e.Spec(header + block("db", "a b", withVolume, toLyon))
+		bubble.Do(e.a, api.OpApply, api.ApplyRequest{Order: api.Order{Discard: []string{"db"}}, Text: without})
+		e.Until("the confirmed change deletes the archive", func() bool {
+			_, err := os.Stat(e.x.Path("$DIR/.hanode-db.rewind/format"))
+			return os.IsNotExist(err)
+		})
+	})
+}
+
+func TestAServiceThatReturnsWithoutARewindBlockLeavesItsArchive(t *testing.T) {
+	scenario(t, steps{recorded}, func(e *env) {
+		bubble.Do(e.a, api.OpApply, api.ApplyRequest{Text: e.Spec(header), Remove: []string{"db"}})
+		db(withVolume)(e)
+		time.Sleep(10 * time.Second)
+		db(withVolume, withRewind)(e)
+		await(e, e.a, api.OpRewindList, archivesOfDB, "nodes[a].state=recording", "nodes[b].bookmarks[b].bookmark=good")
+		s := expect(e, e.a, api.OpRewindOpen, api.OpenRequest{PointQuery: atBookmark})
+		e.equal("the file in the snapshot", read(e.a, s.Paths["data"]+"/file"), "good")
+	})
+}

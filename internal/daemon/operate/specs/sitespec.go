@@ -177,6 +177,7 @@ func (b *Handlers) tooSlow(ctx context.Context, next *cluster.Spec) (problems []
 func (b *Handlers) AnswerOtherSites(s *site.Sites) {
 	site.Answer(s, callCheckBlocks, b.checkBlocks)
 	site.Answer(s, callLastCopied, b.lastCopied)
+	site.Answer(s, callUnknownBlocks, b.unknownBlocks)
 }
 
 // writeRate is how many bytes a service has written each second of late; 0 if nobody says.
@@ -310,11 +311,11 @@ func (b *Handlers) copyBlocks(ctx context.Context, v *site.Visit) error {
 		return err
 	}
 	in.shared = b.Cluster.Shared() // a service may have come here meanwhile
-	cmd, leftOut := in.copyOf(fresh)
+	cmd, unknown, leftOut := b.checkedCopy(ctx, &in, *fresh)
 	if cmd == nil {
 		return leftOut
 	}
-	reverted := b.reverted(ctx, v.Site, cmd.SpecApply.Away)
+	reverted := b.reverted(ctx, v.Site, cmd.SpecApply.Away, unknown)
 	o, err := b.Member.Commit(ctx, cmd)
 	if err != nil || o.Version <= in.version {
 		return cmp.Or(err, o.Err())

@@ -47,14 +47,19 @@ func (b *Handlers) lastCopied(_ context.Context, from site.Caller, service strin
 }
 
 // reverted returns an event for each of some services whose block is about to be replaced by that of
-// another site, although that site has never received this site's last change to it.
-func (b *Handlers) reverted(ctx context.Context, other string, services []string) (events []*state.Event) {
+// another site, although that site has never received this site's last change to it, or no longer knows the block.
+func (b *Handlers) reverted(ctx context.Context, other string, services, unknown []string) (events []*state.Event) {
 	versions := b.versions()
 	now := &versions[len(versions)-1]
 	for _, name := range services {
 		ours := BlockOf(string(now.Source), name)
 		change := lastChange(versions, name, func(*state.SpecVersion) bool { return true })
 		if ours == "" || change == nil || change.Who == copiedBy(other) {
+			if slices.Contains(unknown, name) {
+				events = append(events, &state.Event{Kind: status.EventReverted, Object: name, Severity: "warn",
+					Text: fmt.Sprintf("The block of %s was replaced by one from %s that may be older, as after a restore there. To see the replaced block, run on %s: hanode spec show %d",
+						name, other, b.Self, now.N)})
+			}
 			continue
 		}
 		var theirs string

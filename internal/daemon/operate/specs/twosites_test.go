@@ -145,3 +145,21 @@ func TestApplyWarnsThatMaxLossExcludesTheCacheOfAnImage(t *testing.T) {
 	arbiter := Edit(func(st *state.State) { st.Arbiter = &state.Arbiter{ID: "id"} })
 	applying(t, arbiter, Spec(automatic("20s")))("plan", preview(automatic("10s")), `Plan.Warnings~40s of writes in addition to max_loss`)
 }
+
+func TestACopiedBlockDeletesRestorePointsOnlyAfterApplyHasCheckedIt(t *testing.T) {
+	copied := Edit(func(st *state.State) { st.Spec.Who = "site lyon" })
+	try := copying(t, Spec(ownedByLyon(Volume, "rewind {}").Text), Away("db"), copied, lyonHas(ownedByLyon(Volume)))
+	restored := Reply(callUnknownBlocks, []string{"db"})
+	try("checked", time.Second, `log.SpecApply | !log.Event`)
+	try("no rewind block", time.Second, `report~not based on | !log`, restored)
+	try("shorter retention", time.Second, `report~not based on | !log`, restored, lyonHas(ownedByLyon(Volume, `rewind { keep = "1m" }`)))
+	try("no answer", time.Second, `report~not confirmed*injected | !log`, Fail("lyon"))
+	try("another change", time.Second, `log.SpecApply | log.Event.Text~may be older`, restored, lyonHas(ownedByLyon(Volume, "rewind {}", Process)))
+
+	ask := query(t, func(b *Handlers, ctx context.Context, q blockQuery) ([]string, error) {
+		return b.unknownBlocks(ctx, site.Caller{}, q)
+	}, Spec(db(Process)), Spec(db()))
+	ask("an earlier block", blockQuery{2, []site.Block{{Service: "db", Text: db(Process)}}}, `!value`)
+	ask("an unknown block", blockQuery{2, []site.Block{{Service: "db", Text: db(Volume)}}}, `value=db`)
+	ask("this node is behind", blockQuery{Version: 3}, `failed~version 3`)
+}
