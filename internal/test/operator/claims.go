@@ -160,7 +160,7 @@ func (s *scenario) bringUp() bool {
 		}
 		// After an interrupted rewind, only the writes that both outcomes share are owed. A lagging replica can have those and neither outcome.
 		whole := slices.DeleteFunc(slices.Clone(complete), func(m *machine) bool {
-			return !slices.ContainsFunc(s.judge.outcomes(), func(writes []ack) bool { return len(absentFrom([]*machine{m}, writes)) == 0 })
+			return len(absentFrom([]*machine{m}, s.judge.present())) > 0 && !s.judge.isRewound(writesInTrees(m))
 		})
 		if len(whole) > 0 {
 			complete = whole

@@ -45,15 +45,7 @@ func (s *scenario) readAcks() {
 
 // absentFrom returns the writes that no file on the given machines contains. Any file counts: a replica, a divergent set, a journal.
 func absentFrom(machines []*machine, want []ack) []ack {
-	have := set{}
-	for _, m := range machines {
-		entries, _ := os.ReadDir(filepath.Join(m.srv(), backingTree, writesDir)) // absent on an empty disk
-		for _, e := range entries {
-			if info, err := e.Info(); err == nil && info.Size() > 0 {
-				have[e.Name()] = true
-			}
-		}
-	}
+	have := writesInTrees(machines...)
 	for _, m := range machines {
 		if len(missingFrom(have, want)) == 0 {
 			return nil
@@ -129,4 +121,18 @@ func (s *scenario) writeOff(destroyed ...*machine) {
 	if len(gone) > 0 {
 		s.note("this destroys the last replica of %s", describe(gone))
 	}
+}
+
+// writesInTrees lists the writes that the replicas on some machines have applied.
+func writesInTrees(machines ...*machine) set {
+	have := set{}
+	for _, m := range machines {
+		entries, _ := os.ReadDir(filepath.Join(m.srv(), backingTree, writesDir)) // absent on an empty disk
+		for _, e := range entries {
+			if info, err := e.Info(); err == nil && info.Size() > 0 {
+				have[e.Name()] = true
+			}
+		}
+	}
+	return have
 }

@@ -100,6 +100,9 @@ func TestTheJudgeKnowsWhatARewindDiscards(t *testing.T) {
 		if owed := j.owed(); len(owed) != 2 {
 			t.Errorf("during the rewind, %d writes are owed", len(owed))
 		}
+		if !j.isRewound(set{"x.1": true, "x.2": true}) || j.isRewound(set{"x.1": true, "x.2": true, "x.3": true}) {
+			t.Error("a lagging replica is not told apart from a rewound one")
+		}
 		serve(j, "a", "y", 10, 11, found...)
 		j.endRewinds(second(12))
 		return j
@@ -121,8 +124,8 @@ func TestTheJudgeKnowsWhatARewindDiscards(t *testing.T) {
 
 	j = rewound(all[:2]...)
 	j.expectRewind(restorePoint{run: j.runs[0], from: second(10), until: second(10)}, second(15))
-	if both := j.outcomes(); len(j.owed()) != 2 || len(both) != 2 || len(both[0]) != 4 || len(both[1]) != 4 {
-		t.Errorf("during the undo, %d writes are owed, and the outcomes are %+v", len(j.owed()), both)
+	if len(j.owed()) != 2 || len(j.present()) != 4 {
+		t.Errorf("during the undo, %d of %d present writes are owed", len(j.owed()), len(j.present()))
 	}
 	serve(j, "a", "z", 20, 21, all...)
 	j.endRewinds(second(22))

@@ -104,15 +104,16 @@ func (j *judge) discarded(a ack, after time.Time) bool {
 	return slices.ContainsFunc(j.rewinds, func(w *rewind) bool { return w.from.After(after) && w.discards(a) })
 }
 
-// outcomes lists the states in which the next run may begin without a loss: the present one, and the restore points of pending rewinds.
-func (j *judge) outcomes() [][]ack {
-	all := [][]ack{slices.DeleteFunc(j.history(j.current()), func(a ack) bool { return j.gone[a.name()] })}
-	for _, w := range j.rewinds {
-		if w.from.After(j.current().first().Began) {
-			all = append(all, j.required(w.point))
-		}
-	}
-	return all
+// present is what the next run has to find if no pending rewind takes effect.
+func (j *judge) present() []ack {
+	return slices.DeleteFunc(j.history(j.current()), func(a ack) bool { return j.gone[a.name()] })
+}
+
+// isRewound reports whether some writes are exactly the restore point of a pending rewind.
+func (j *judge) isRewound(have set) bool {
+	return slices.ContainsFunc(j.rewinds, func(w *rewind) bool {
+		return w.from.After(j.current().first().Began) && j.mismatch(w.point, have) == ""
+	})
 }
 
 // startsAt reports whether a run began with exactly the restore point of a rewind.
