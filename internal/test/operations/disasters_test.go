@@ -154,3 +154,22 @@ func TestABackupRestoresTheClusterWithItsServicesStopped(t *testing.T) {
 		e.equal("the node", e.RunsOn("db"), "a")
 	})
 }
+
+func TestASiteFailoverNamesANewerReplicaThatItCannotUse(t *testing.T) {
+	scenario(t, steps{linked, shared(withVolume), write("older"), atLyon}, func(e *env) {
+		e.Partition([]*bubble.Machine{e.b}, []*bubble.Machine{e.a, e.x})
+		e.Must(e.x.WriteFile(dataFile, "newer"))
+		e.awaitFile(e.a, "newer")
+		killLyon(e)
+		e.Heal()
+		time.Sleep(10 * time.Second)
+		bubble.Do(e.a, api.OpDrain, api.MemberRequest{Name: "a"})
+		request := lyonIsOff
+		request.Plan = true
+		expect(e, e.a, api.OpSiteFailover, request, "plan.warnings~on a is newer than the one on b, but cannot take over: it is drained (hanode member undrain a)")
+		bubble.Do(e.a, api.OpUndrain, api.MemberRequest{Name: "a"})
+		expect(e, e.a, api.OpSiteFailover, request, "!plan.warnings~is newer")
+		expect(e, e.a, api.OpSiteFailover, lyonIsOff)
+		e.awaitFile(e.b, "newer")
+	})
+}

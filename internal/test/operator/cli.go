@@ -68,6 +68,7 @@ type (
 	}
 	siteCopy struct{ Service, Node, State, Unable string }
 	plan     struct {
+		Warnings    []string
 		Risk        risk
 		Discard     []string
 		VerifiedOff []string `json:"verified_off"`

@@ -55,6 +55,18 @@ func (s *scenario) plan(c command) (p plan, asked time.Time, ok bool) {
 	return p, asked, ok
 }
 
+// undrainNewer follows a plan's advice to make a newer replica usable, and reports whether there was any.
+func (s *scenario) undrainNewer(on *machine, warnings []string) (advised bool) {
+	for _, w := range warnings {
+		if _, node, ok := strings.Cut(w, "(hanode member undrain "); ok && strings.Contains(w, "is newer") {
+			s.counted("member undrain", s.show(on, "member", "undrain", strings.TrimSuffix(node, ")"), "--timeout", "10s").Exit)
+			s.letRun(time.Second)
+			advised = true
+		}
+	}
+	return advised
+}
+
 // run shows the plan of a command, makes the declarations that it needs true, runs it, and checks what the plan claimed.
 func (s *scenario) run(c command) bool {
 	insist, confirm := s.chance(50) && !c.gentle, s.chance(30) && !c.gentle || c.confirm
@@ -68,6 +80,9 @@ func (s *scenario) run(c command) bool {
 			return false
 		}
 		c.args = append(slices.Clip(c.args), declaration+"="+strings.Join(p.VerifiedOff, ","))
+		p, asked, planned = s.plan(c)
+	}
+	if c.lossless && s.undrainNewer(c.on, p.Warnings) {
 		p, asked, planned = s.plan(c)
 	}
 	if !planned && !insist {

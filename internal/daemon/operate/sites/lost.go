@@ -150,7 +150,9 @@ func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 	heard, heardText := d.lastHeard()
 	plan := &api.Plan{Order: fmt.Sprintf("%s, %s to %s", d.what, s.Peer, s.Other), OutageMs: api.NotKnown, Risk: away.Loss(risks), VerifiedOff: d.silentParties(),
 		Warnings: []string{heardText, "writes that only " + s.Peer + " has are saved there as divergent writes when it returns"},
-		Steps:    numbered(append([]api.Step{{Text: "take over " + survey.Subject(s) + " from " + s.Peer, Who: []string{heirs[0].Node}}}, startSteps(away, heirs, "from the newest replica at this site")...))}
+		Steps:    numbered(append([]api.Step{{Text: "take over " + survey.Subject(s) + " from " + s.Peer, Who: []string{heirs[0].Node}}}, startSteps(away, heirs, "from the newest usable replica at this site")...))}
+	newer := d.newerReplicas(away, heirs)
+	plan.Warnings = append(newer, plan.Warnings...)
 	if d.r.Plan {
 		return &api.Outcome{Service: s.Name, Plan: d.Commits.Based(plan)}, nil
 	}
@@ -159,6 +161,9 @@ func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 		return nil, err
 	}
 	commit.TellStep(d.p, "potential data loss for %s: %s", survey.Subject(s), plan.Risk.Text)
+	for _, warning := range newer {
+		commit.TellStep(d.p, "%s", warning)
+	}
 	var parts []tickets.Part
 	for _, m := range d.unit {
 		i := slices.Index(away, m)
@@ -214,6 +219,19 @@ func (d *declaration) chooseHeirs(away survey.Unit) (heirs []*api.SiteCopy, risk
 		risks = append(risks, risk)
 	}
 	return heirs, risks, nil
+}
+
+// newerReplicas warns about the replicas at this site that are ahead of the chosen ones.
+func (d *declaration) newerReplicas(away survey.Unit, heirs []*api.SiteCopy) (warnings []string) {
+	for i, s := range away {
+		for _, k := range d.all.Spares(s) {
+			if survey.PositionOf(&k).Compare(survey.PositionOf(heirs[i])) > 0 {
+				warnings = append(warnings, fmt.Sprintf("the replica of %s on %s is newer than the one on %s, but cannot take over: %s",
+					s.Name, k.Node, heirs[i].Node, cmp.Or(k.Unable, "the placement rules of its group exclude that node")))
+			}
+		}
+	}
+	return warnings
 }
 
 // commit changes the tickets, and waits until the services run.
