@@ -2,6 +2,7 @@ package operator
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -85,7 +86,7 @@ func (s *scenario) rebuild(up bool) {
 	}
 	full := s.spec
 	full.nodes, full.remote, full.remoteNodes = names(s.nodesAt(full.home)), s.linked, nil
-	if len(full.nodes) > 0 && s.linked && s.specText(full) != s.specText(s.spec) {
+	if len(full.nodes) > 0 && s.linked && (s.specText(full) != s.specText(s.spec) || s.specReverted()) {
 		s.apply(full, true)
 	}
 	if up && !s.within(12*time.Second, time.Second, s.healthy) { // a replica with unique data waits for the operator
@@ -94,6 +95,13 @@ func (s *scenario) rebuild(up bool) {
 			s.run(command{on: m, args: []string{"volume", "resync", service, "--node", m.name}, discards: []*machine{m}, gentle: true, confirm: true})
 		}
 	}
+}
+
+// specReverted reports whether a node has the alarm that asks to apply a lost change again.
+func (s *scenario) specReverted() bool {
+	return slices.ContainsFunc(s.all((*machine).node), func(m *machine) bool {
+		return m.running() && strings.Contains(string(s.exec(m, "status", "--json").Stdout), `"spec-reverted"`)
+	})
 }
 
 // recoverRemoteSite follows the refusal of "member replace" at a site that has lost its majority, and that the service has left.
