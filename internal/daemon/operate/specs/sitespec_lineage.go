@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
@@ -61,23 +62,23 @@ func (b *Handlers) checkedCopy(ctx context.Context, in *inForce, told site.Told)
 	if errors.As(err, new(*site.Refused)) { // an older version
 		return cmd, nil, leftOut
 	}
-	var refused error
+	var refused []string
 	for _, k := range q.Blocks {
-		switch {
-		case !shrinksArchives(in.spec.Service(k.Service), next.Service(k.Service)):
-			continue
-		case err != nil:
-			refused = fmt.Errorf("the new block of %s could delete restore points, and %s has not confirmed that change: %w", k.Service, told.Site, err)
-		case slices.Contains(unknown, k.Service):
-			refused = fmt.Errorf("the block of %s at %s could delete restore points at %s, and is not based on the block that %[3]s has. "+
-				"Copy the block unchanged from hanode spec show on %s, and apply it at %[2]s", k.Service, told.Site, in.site, b.Self)
-		default:
-			continue
+		if (err != nil || slices.Contains(unknown, k.Service)) && shrinksArchives(in.spec.Service(k.Service), next.Service(k.Service)) {
+			refused = append(refused, k.Service)
 		}
-		told.Blocks = slices.DeleteFunc(slices.Clone(told.Blocks), func(other site.Block) bool { return other.Service == k.Service })
 	}
-	if refused != nil {
-		cmd, leftOut = in.copyOf(&told)
+	if len(refused) == 0 {
+		return cmd, unknown, leftOut
 	}
-	return cmd, unknown, errors.Join(refused, leftOut)
+	told.Blocks = slices.DeleteFunc(slices.Clone(told.Blocks), func(k site.Block) bool { return slices.Contains(refused, k.Service) })
+	cmd, leftOut = in.copyOf(&told)
+	names := strings.Join(refused, ", ")
+	if err != nil {
+		err = fmt.Errorf("the new block of %s could delete restore points, and %s has not confirmed that change: %w", names, told.Site, err)
+	} else {
+		err = fmt.Errorf("the block of %s at %s could delete restore points at %s, and is not based on the block that %[3]s has. "+
+			"Copy the block unchanged from hanode spec show on %s, and apply it at %[2]s", names, told.Site, in.site, b.Self)
+	}
+	return cmd, unknown, errors.Join(err, leftOut)
 }
