@@ -92,7 +92,8 @@ func lockOf(c *decide.Core, v *state.Service) *api.SiteLock {
 	if n := l.Holder.Node; n != 0 && st.Member(n) != nil && !st.Member(n).Removed {
 		out.LastActive, out.LastActiveUp = st.MemberName(n), up(n)
 	}
-	powerLoss := l.AllRebooted(&st.Group) && !slices.ContainsFunc(l.InSync.List(), func(n cluster.MemberNo) bool { return !up(n) })
+	// The start after a power loss waits for every in-sync node. One that the spec no longer lists never reports.
+	powerLoss := l.AllRebooted(&st.Group) && !slices.ContainsFunc(l.InSync.List(), func(n cluster.MemberNo) bool { return !up(n) || !l.Eligible.Has(n) })
 	able := l.InSync
 	if !l.Data {
 		able = l.Eligible

@@ -37,6 +37,16 @@ func TestWhatTheLogSaysAboutAServiceWithTwoSites(t *testing.T) {
 	when("standby distrusted", func(c rig) {
 		c.SetReport("db", "b", func(r *decide.Report) { r.Replica = cluster.ReplicaDistrusted })
 	}, "Candidates:[a]")
+	rebooted := edit(func(s *state.Service) {
+		for i := range s.Lock.Boots {
+			s.Lock.Boots[i].Boot[0]++
+		}
+	})
+	when("power loss", rebooted, "Candidates:[a b]")
+	when("power loss, and a node has left the service", func(c rig) {
+		rebooted(c)
+		c.EditService("db", func(s *state.Service) { s.Lock.Eligible = cluster.MemberSet(0).With(s.Lock.Holder.Node) })
+	}, "!Candidates:")
 	when("no data", func(c rig) {
 		c.ApplySpec(daemontest.Service("db", `remote "lyon" { nodes = ["x"] }`))
 		c.SetInSync("db")
