@@ -55,13 +55,14 @@ func (l *life) obstacle() (what string, undo func()) {
 		return "the former nodes cannot be added", func() { l.insist(next) }
 	case !l.serves(2 * time.Second):
 		return "the service is down", nil
-	case len(l.adopted) > 0:
-		return "the adopted volume cannot be added", func() { l.insist(next) }
-	case !slices.ContainsFunc(next.volumes, func(v lifeVolume) bool { return v.mode != "async" }):
+	case len(l.applied.volumes) > 0 && !slices.ContainsFunc(l.applied.volumes, func(v lifeVolume) bool { return v.mode != "async" }):
+		next.volumes = slices.Clone(l.applied.volumes) // an adopted volume may need a switchover, which needs this change
 		next.volumes[0].mode = "sync-on-fsync"
 		return "the mode cannot be changed", func() { l.insist(next) }
 	case sv.Active == on.name && len(sv.Volumes) > 0 && !slices.ContainsFunc(sv.Volumes, func(v volumeStatus) bool { return v.Mode != "async" }):
 		return "the change of mode does not take effect", l.restart
+	case len(l.adopted) > 0:
+		return "the adopted volume cannot be added", func() { l.insist(next) }
 	case sv.Protection != "protected" || sv.Active != on.name:
 		return "the service is " + sv.Protection, nil
 	case slices.ContainsFunc(l.standbys(), func(m *machine) bool { return !slices.Contains(sv.InSync, m.name) }):
