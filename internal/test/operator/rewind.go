@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -181,6 +182,8 @@ func (s *scenario) rewindTo() {
 		return
 	}
 	settled := s.serves(time.Second)
+	// A site whose archives missed a rewind uses the name of its undo bookmark again.
+	s.bookmarks = slices.DeleteFunc(s.bookmarks, func(b restorePoint) bool { return b.when == planned.Rewind.Undo })
 	before, runs := s.judge.current(), len(s.judge.runs)
 	w := s.judge.expectRewind(p, time.Now())
 	s.lastCommand = on.name + "# hanode rewind to " + service + " " + p.when
@@ -217,6 +220,9 @@ func (s *scenario) interruptRewind() {
 		return
 	}
 	s.judge.expectRewind(p, time.Now())
+	s.bookmarks = slices.DeleteFunc(s.bookmarks, func(b restorePoint) bool { // the name of the new undo bookmark is unknown
+		return strings.HasPrefix(b.when, "before-rewind-") && s.judge.siteOf(b.run.node) != s.judge.siteOf(on.name)
+	})
 	s.count("command: rewind to: interrupted")
 	s.step("on %s, hanode rewind to %s %s is started", on.name, service, p.when)
 	s.shell(on, `"$0" rewind to "$1" "$2" --yes --timeout 30s >/dev/null 2>&1 &`, s.program(on), service, p.when)
