@@ -130,7 +130,10 @@ func (l *life) followStatus() {
 		}
 		if r := st.Services[0].Remedy; r != nil && !slices.Contains(r.VerifyOff, r.Node) {
 			l.show(m, "status")
-			l.powerOff(l.all(func(m *machine) bool { return slices.Contains(r.VerifyOff, m.name) })...)
+			if len(r.VerifyOff) > 0 {
+				l.powerOff(l.all(func(m *machine) bool { return slices.Contains(r.VerifyOff, m.name) })...)
+				l.letRun(noticeTime) // force is refused while they count as reachable
+			}
 			done := l.runRemedy(l.machine(r.Node), r.Command[1:])
 			if l.endFaults(); done {
 				return
