@@ -90,6 +90,11 @@ func TestEveryArchiveHasABookmarkWhenTheCommandReturns(t *testing.T) {
 func TestAnOlderBlockFromTheOtherSiteDoesNotDeleteAnArchive(t *testing.T) {
 	scenario(t, steps{linked, shared(withVolume), write("good"), atLyon}, func(e *env) {
 		newer := e.Spec(header + block("db", "a b", withVolume, toLyon, withRewind))
+		without := e.Spec(header + block("db", "a b", withVolume, toLyon))
+		for _, text := range []string{newer, without} { // paris has seen the same text before
+			bubble.Do(e.x, api.OpApply, api.ApplyRequest{Order: api.Order{Discard: []string{"db"}}, Text: text})
+			time.Sleep(3 * time.Second)
+		}
 		e.Isolate(e.x)
 		e.x.Apply(newer)
 		await(e, e.x, api.OpRewindList, archivesOfDB, "nodes[x].state=recording")
@@ -106,7 +111,6 @@ func TestAnOlderBlockFromTheOtherSiteDoesNotDeleteAnArchive(t *testing.T) {
 		e.awaitStatus(e.x, "!alarms.code=site-spec")
 		expect(e, e.x, api.OpRewindList, archivesOfDB, "nodes[x].bookmarks[x].bookmark=good")
 
-		without := e.Spec(header + block("db", "a b", withVolume, toLyon))
 		bubble.Do(e.a, api.OpApply, api.ApplyRequest{Order: api.Order{Discard: []string{"db"}}, Text: without})
 		e.Until("the confirmed change deletes the archive", func() bool {
 			_, err := os.Stat(e.x.Path("$DIR/.hanode-db.rewind/format"))

@@ -17,11 +17,8 @@ func (b *Handlers) restorePointsAtRisk(ctx context.Context, now, next *cluster.S
 	for i := range next.Services {
 		is := &next.Services[i]
 		was := now.Service(is.Name)
-		var replaced time.Time
-		if cluster.ChangesVolumes(was, is) && was.Rewind != nil && was.Rewind.Keep != 0 {
-			replaced = b.removedFromArchives(is, len(was.Volumes))
-		}
-		if !shrinksArchives(was, is) && replaced.IsZero() {
+		replaced, deletes := b.mayDeleteRestorePoints(was, is)
+		if !deletes {
 			continue
 		}
 		list, err := b.Points.Archives(ctx, is.Name)
@@ -33,6 +30,14 @@ func (b *Handlers) restorePointsAtRisk(ctx context.Context, now, next *cluster.S
 		}
 	}
 	return out
+}
+
+// mayDeleteRestorePoints is shrinksArchives, but also considers volumes that were removed earlier. See lostRestorePoints for replaced.
+func (b *Handlers) mayDeleteRestorePoints(was, is *cluster.ServiceSpec) (replaced time.Time, deletes bool) {
+	if cluster.ChangesVolumes(was, is) && was.Rewind != nil && was.Rewind.Keep != 0 {
+		replaced = b.removedFromArchives(is, len(was.Volumes))
+	}
+	return replaced, shrinksArchives(was, is) || !replaced.IsZero()
 }
 
 // shrinksArchives reports whether a change may delete restore points. A service that loses its volumes leaves its archives on disk.

@@ -290,7 +290,7 @@ func (in *inForce) copyOf(told *site.Told) (*state.Command, error) {
 	if err != nil {
 		return nil, err
 	}
-	why := fmt.Sprintf("copied from version %d at %s for %s", told.Spec, told.Site, strings.Join(slices.Concat(copied, gone), ", "))
+	why := fmt.Sprintf(state.CopiedFrom+" at %s for %s", told.Spec, told.Site, strings.Join(slices.Concat(copied, gone), ", "))
 	return &state.Command{Who: copiedBy(told.Site), Reason: why,
 		SpecApply: &state.SpecApply{Base: in.version, Source: []byte(text), Compiled: compiled, Remove: gone, Away: copied},
 		Decision:  &state.Decision{Kind: "apply", OrderedBy: "policy", Outcome: "done", Sentence: fmt.Sprintf("spec version %d: %s", in.version+1, why)}}, taken

@@ -1,12 +1,12 @@
 package specs
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
@@ -22,17 +22,17 @@ const callUnknownBlocks = "spec-unknown-blocks"
 // blockQuery lists the blocks that the caller is about to replace with those of a spec version of the other site.
 type blockQuery struct {
 	Version uint64
-	Blocks  []site.Block
+	Blocks  []state.BlockOrigin
 }
 
-// unknownBlocks answers callUnknownBlocks with the services whose blocks are in no spec version that this site keeps.
+// unknownBlocks answers callUnknownBlocks with the services whose blocks do not precede those of this site.
 func (b *Handlers) unknownBlocks(_ context.Context, _ site.Caller, q blockQuery) (services []string, _ error) {
 	versions := b.versions()
 	if versions[len(versions)-1].N < q.Version {
 		return nil, fmt.Errorf("%s does not have spec version %d yet", b.Self, q.Version)
 	}
 	for _, k := range q.Blocks {
-		if !slices.ContainsFunc(versions, func(v state.SpecVersion) bool { return bytes.Contains(v.Source, []byte(k.Text)) }) {
+		if !k.Precedes(versions, time.Now().UnixMilli()) {
 			services = append(services, k.Service)
 		}
 	}
@@ -52,7 +52,7 @@ func (b *Handlers) checkedCopy(ctx context.Context, in *inForce, told site.Told)
 	q := blockQuery{Version: told.Spec}
 	for _, name := range cmd.SpecApply.Away {
 		if text := BlockOf(in.source, name); text != "" {
-			q.Blocks = append(q.Blocks, site.Block{Service: name, Text: text})
+			q.Blocks = append(q.Blocks, state.OriginOf(b.versions(), name, text, time.Now().UnixMilli()))
 		}
 	}
 	if len(q.Blocks) == 0 {
@@ -64,7 +64,7 @@ func (b *Handlers) checkedCopy(ctx context.Context, in *inForce, told site.Told)
 	}
 	var refused []string
 	for _, k := range q.Blocks {
-		if (err != nil || slices.Contains(unknown, k.Service)) && shrinksArchives(in.spec.Service(k.Service), next.Service(k.Service)) {
+		if _, deletes := b.mayDeleteRestorePoints(in.spec.Service(k.Service), next.Service(k.Service)); deletes && (err != nil || slices.Contains(unknown, k.Service)) {
 			refused = append(refused, k.Service)
 		}
 	}

@@ -155,11 +155,16 @@ func TestACopiedBlockDeletesRestorePointsOnlyAfterApplyHasCheckedIt(t *testing.T
 	try("shorter retention", time.Second, `report~not based on | !log`, restored, lyonHas(ownedByLyon(Volume, `rewind { keep = "1m" }`)))
 	try("no answer", time.Second, `report~not confirmed*injected | !log`, Fail("lyon"))
 	try("another change", time.Second, `log.SpecApply | log.Event.Text~may be older`, restored, lyonHas(ownedByLyon(Volume, "rewind {}", Process)))
+	with := func(volume string) site.Block {
+		return ownedByLyon(Volume, "rewind {}", `volume "`+volume+`" { path = "/srv/`+volume+`" }`)
+	}
+	try("a volume takes the place of a removed one", time.Second, `report~not based on | !log`, restored,
+		Spec(with("logs").Text), Spec(ownedByLyon(Volume, "rewind {}").Text), lyonHas(with("cache")))
 
 	ask := query(t, func(b *Handlers, ctx context.Context, q blockQuery) ([]string, error) {
 		return b.unknownBlocks(ctx, site.Caller{}, q)
 	}, Spec(db(Process)), Spec(db()))
-	ask("an earlier block", blockQuery{2, []site.Block{{Service: "db", Text: db(Process)}}}, `!value`)
-	ask("an unknown block", blockQuery{2, []site.Block{{Service: "db", Text: db(Volume)}}}, `value=db`)
+	ask("an earlier block", blockQuery{2, []state.BlockOrigin{{Service: "db", Text: db(Process), Copied: 1}}}, `!value`)
+	ask("an unknown block", blockQuery{2, []state.BlockOrigin{{Service: "db", Text: db(Volume), Copied: 1}}}, `value=db`)
 	ask("this node is behind", blockQuery{Version: 3}, `failed~version 3`)
 }
