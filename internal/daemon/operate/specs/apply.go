@@ -96,6 +96,7 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 	}
 	var warnings []spec.Problem
 	var remote []loss.Answer
+	var there blockCheck
 	stored := storedFiles{}
 	if len(problems) == 0 {
 		problems, warnings = b.validateEverywhere(ctx, next, compiled, changed, stored, p)
@@ -106,7 +107,7 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 		problems, warnings = append(refused, problems...), slices.Concat(warned, idle, warnings)
 	}
 	if len(problems) == 0 {
-		there := b.checkThere(ctx, next, r.Text, changed, p)
+		there = b.checkThere(ctx, next, r.Text, changed, p)
 		problems, warnings = there.Problems, append(warnings, there.Warnings...)
 		remote = b.addRemoteFiles(ctx, next, stored, there.Stored)
 	}
@@ -125,7 +126,7 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 	released := releasedServices(in.spec, next)
 	retired := slices.Concat(r.Remove, released)
 	named := api.Order{Plan: r.Plan, Discard: slices.Concat(r.Discard, retired)}
-	guard, err := b.guardReplicas(ctx, &in, next, named)
+	guard, err := b.guardReplicas(ctx, &in, next, named, there.Replaced)
 	guardFirstReplicas(&guard, b.Cluster.Snapshot().State(), next, stored)
 	if err := cmp.Or(err, guard.Check(named)); err != nil {
 		return nil, err

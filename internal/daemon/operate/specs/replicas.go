@@ -18,12 +18,12 @@ import (
 
 // guardReplicas asks the loss rule about every replica that the next spec takes out of its service.
 // It refuses at once, also for a plan, where the service could not move to its new nodes.
-func (b *Handlers) guardReplicas(ctx context.Context, in *inForce, next *cluster.Spec, o api.Order) (inventory.Guard, error) {
+func (b *Handlers) guardReplicas(ctx context.Context, in *inForce, next *cluster.Spec, o api.Order, replacedThere map[string]time.Time) (inventory.Guard, error) {
 	g := inventory.Guard{What: "apply"}
 	if in.spec == nil {
 		return g, nil
 	}
-	g.Answers = b.restorePointsAtRisk(ctx, in.spec, next)
+	g.Answers = b.restorePointsAtRisk(ctx, in.spec, next, replacedThere)
 	var services []string
 	for i := range in.spec.Services {
 		if was := &in.spec.Services[i]; dropsReplicas(was, next.Service(was.Name)) {

@@ -37,6 +37,11 @@ func TestApplyGuardsOtherReplicasAndArchives(t *testing.T) {
 	try("rewind block", apply(db(Volume)), `refused~restore points and bookmarks`, Spec(db(Volume, rewind)), Sleep(time.Minute))
 	try("a new volume replaces a removed one", apply(db(Volume, cache, rewind)), `refused~restore points and bookmarks`,
 		Spec(db(Volume, logs, rewind)), onB, Sleep(time.Minute), Spec(db(Volume, rewind)))
+
+	added, shared := db(Volume, cache, rewind, Remote), All(Spec(db(Volume, rewind, Remote)), onB, Sleep(time.Minute))
+	try("no site had another volume", preview(added), `Plan | !Plan.Discard`, shared)
+	try("only the other site had it", apply(added), `refused~restore points and bookmarks`, shared,
+		Reply(callCheckBlocks, blockCheck{Replaced: map[string]time.Time{"db": Epoch.Add(time.Minute)}}))
 }
 
 func TestVolumesChangeOnlyOnANodeWithAllWrites(t *testing.T) {

@@ -13,11 +13,15 @@ import (
 )
 
 // restorePointsAtRisk returns one answer for each service whose restore points the next spec would delete.
-func (b *Handlers) restorePointsAtRisk(ctx context.Context, now, next *cluster.Spec) (out []loss.Answer) {
+// replacedThere comes from the other site, whose archives may have volumes that a restored site does not know.
+func (b *Handlers) restorePointsAtRisk(ctx context.Context, now, next *cluster.Spec, replacedThere map[string]time.Time) (out []loss.Answer) {
 	for i := range next.Services {
 		is := &next.Services[i]
 		was := now.Service(is.Name)
 		replaced, deletes := b.mayDeleteRestorePoints(was, is)
+		if there := replacedThere[is.Name]; there.After(replaced) && was != nil && was.Rewind != nil {
+			replaced, deletes = there, true
+		}
 		if !deletes {
 			continue
 		}

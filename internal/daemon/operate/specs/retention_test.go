@@ -23,7 +23,7 @@ func TestOnlyAShorterRetentionPutsRestorePointsAtRisk(t *testing.T) {
 	}
 	b := &Handlers{Deps: Deps{Points: oldArchive{}}}
 	for keep, want := range map[time.Duration]int{time.Hour: 1, 2 * time.Hour: 0, 3 * time.Hour: 0} {
-		got := b.restorePointsAtRisk(t.Context(), keeping(2*time.Hour), keeping(keep))
+		got := b.restorePointsAtRisk(t.Context(), keeping(2*time.Hour), keeping(keep), nil)
 		if len(got) != want || want > 0 && (got[0].Service != "db" || got[0].Verdict != loss.Lost) {
 			t.Errorf("from 2h to %v: got %+v, want %d services with lost restore points", keep, got, want)
 		}

@@ -118,6 +118,7 @@ type blockCheck struct {
 	Problems, Warnings []spec.Problem
 	Facts              map[string][]spec.Facts // of its nodes, by service; older versions send none
 	Stored             storedFiles             // likewise
+	Replaced           map[string]time.Time    // likewise; see lostRestorePoints
 }
 
 func remoteBlock(site string) string { return "remote " + strconv.Quote(site) }
@@ -125,7 +126,7 @@ func remoteBlock(site string) string { return "remote " + strconv.Quote(site) }
 // checkThere asks the other sites whether they could run the changed services. A site that does
 // not answer gives a warning only: the loss of a line never stops the work of this one.
 func (b *Handlers) checkThere(ctx context.Context, next *cluster.Spec, text string, changed []string, p api.Progress) (all blockCheck) {
-	all.Problems, all.Stored = b.tooSlow(ctx, next), storedFiles{}
+	all.Problems, all.Stored, all.Replaced = b.tooSlow(ctx, next), storedFiles{}, map[string]time.Time{}
 	bySite := map[string][]site.Block{}
 	for _, name := range changed {
 		if other := next.Service(name).OtherSite(); other != "" {
@@ -142,6 +143,7 @@ func (b *Handlers) checkThere(ctx context.Context, next *cluster.Spec, text stri
 			var names []string
 			for _, k := range bySite[other] {
 				names, all.Stored[k.Service] = append(names, k.Service), found.Stored[k.Service]
+				all.Replaced[k.Service] = found.Replaced[k.Service]
 			}
 			differences, warnings := b.compareWith(ctx, next, other, names, found.Facts)
 			found.Problems, found.Warnings = differences, append(found.Warnings, warnings...)
@@ -215,7 +217,7 @@ func (b *Handlers) checkBlocks(ctx context.Context, from site.Caller, blocks []s
 	if err != nil {
 		return out, err
 	}
-	out.Stored = storedFiles{}
+	out.Stored, out.Replaced = storedFiles{}, map[string]time.Time{}
 	found, warnings := b.validateEverywhere(ctx, next, compiled, names, out.Stored, nil)
 	for _, f := range found {
 		// A node may be down. In a network that spans both sites, the holder answers at the address.
@@ -230,8 +232,9 @@ func (b *Handlers) checkBlocks(ctx context.Context, from site.Caller, blocks []s
 	}
 	var asked []string
 	for _, k := range blocks {
-		if next.Service(k.Service) != nil {
+		if is := next.Service(k.Service); is != nil {
 			asked = append(asked, k.Service)
+			out.Replaced[k.Service], _ = b.mayDeleteRestorePoints(in.spec.Service(k.Service), is)
 		}
 	}
 	out.Warnings, out.Facts = warnings, b.factsOf(ctx, next, asked)

@@ -31,6 +31,7 @@ func (b *Handlers) unknownBlocks(_ context.Context, _ site.Caller, q blockQuery)
 	if versions[len(versions)-1].N < q.Version {
 		return nil, fmt.Errorf("%s does not have spec version %d yet", b.Self, q.Version)
 	}
+	versions = slices.DeleteFunc(versions, func(v state.SpecVersion) bool { return v.N > q.Version }) // the caller will not copy those
 	for _, k := range q.Blocks {
 		if !k.Precedes(versions, time.Now().UnixMilli()) {
 			services = append(services, k.Service)

@@ -160,11 +160,18 @@ func TestACopiedBlockDeletesRestorePointsOnlyAfterApplyHasCheckedIt(t *testing.T
 	}
 	try("a volume takes the place of a removed one", time.Second, `report~not based on | !log`, restored,
 		Spec(with("logs").Text), Spec(ownedByLyon(Volume, "rewind {}").Text), lyonHas(with("cache")))
+	replaces := query(t, func(b *Handlers, ctx context.Context, k site.Block) (bool, error) {
+		found, err := b.checkBlocks(ctx, site.Caller{Site: "lyon"}, []site.Block{k})
+		return !found.Replaced["db"].IsZero(), err
+	}, Spec(with("logs").Text), Spec(ownedByLyon(Volume, "rewind {}").Text), Away("db"))
+	replaces("the owner is told of that", with("cache"), `value=true`)
+	replaces("the removed volume returns", with("logs"), `!value=true`)
 
 	ask := query(t, func(b *Handlers, ctx context.Context, q blockQuery) ([]string, error) {
 		return b.unknownBlocks(ctx, site.Caller{}, q)
 	}, Spec(db(Process)), Spec(db()))
 	ask("an earlier block", blockQuery{2, []state.BlockOrigin{{Service: "db", Text: db(Process), Copied: 1}}}, `!value`)
 	ask("an unknown block", blockQuery{2, []state.BlockOrigin{{Service: "db", Text: db(Volume), Copied: 1}}}, `value=db`)
+	ask("applied after the version to copy", blockQuery{1, []state.BlockOrigin{{Service: "db", Text: db()}}}, `value=db`)
 	ask("this node is behind", blockQuery{Version: 3}, `failed~version 3`)
 }
