@@ -395,6 +395,9 @@ func (v *View) rank(s *Service, m *Member, name string, place int) (string, int)
 	case r == lock.Rebooted && s.PowerLost && s.Lock.Highest(v.Group, to, s.Durable):
 	case r == lock.Rebooted && s.PowerLost && len(s.Durable) == s.Lock.InSync.Len():
 		return fmt.Sprintf("%s has less data than another replica, after %s", name, WhyAllLostWrites(s.Lock)), 0
+	case r == lock.Rebooted && s.PowerLost && s.Lock.InSync&^s.Lock.Eligible != 0:
+		unlisted := v.name((s.Lock.InSync &^ s.Lock.Eligible).List()[0])
+		return fmt.Sprintf("%s must wait for %s because %s (add %[2]s to the nodes of %[4]s again, so that it reports its replica)", name, unlisted, WhyAllLostWrites(s.Lock), s.Name), 0
 	case r == lock.Rebooted && s.PowerLost:
 		return fmt.Sprintf("%s must wait because %s (%d of %d have reported so far, and the one with the most data will be promoted)", name, WhyAllLostWrites(s.Lock), len(s.Durable), s.Lock.InSync.Len()), 0
 	case r == lock.Rebooted && s.Lock.Remounted(m.No):

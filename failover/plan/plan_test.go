@@ -65,6 +65,11 @@ func TestDecideInTheSituationsOfTheProtocol(t *testing.T) {
 		}, b, "failover", true, cluster.SetOf(b, w), "the latest writes may be lost"},
 		{"(a) with data, not in sync", w, func(v *View, s *Service) { v.silent(a); s.Lock.Data = true; s.Lock.InSync = cluster.SetOf(a) }, 0, "", false, 0,
 			"b is not in sync"},
+		{"all lose power, and the spec no longer lists an in-sync node", w, func(v *View, s *Service) {
+			v.silent(a)
+			v.Member(b).Inc, v.Group.Admitted[b] = 2, lock.Admission{Inc: 2, Boot: boot(9)}
+			s.Lock.Data, s.PowerLost, s.Lock.Eligible, s.Spec.Nodes = true, true, cluster.SetOf(b), []string{"b"}
+		}, 0, "", false, 0, "add a to the nodes of web again"},
 		{"(c) the nodes are cut from each other and both reach the witness", b, func(v *View, s *Service) { v.Member(a).Own = time.Minute }, 0, "", false, 0,
 			"a is active and reachable"},
 		{"(d) the active leads and is cut off: it hears itself", a, func(v *View, s *Service) { v.silent(b); v.silent(w) }, 0, "", false, 0, "a is active and reachable"},

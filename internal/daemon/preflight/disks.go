@@ -97,8 +97,10 @@ func (b *Checker) unfitAdditions(is *cluster.ServiceSpec, k *disks.Kept) (out []
 			}
 		case joins && first == b.Self && len(is.Remotes) > 0:
 			p.What = "it would start with existing files, which the replication lag of the second site does not account for"
-			p.Remedy = fmt.Sprintf("remove the remote block, add the volume, and add that block again, each with its own apply. "+
-				"Or run hanode volume release %s/%s --to DIR on %s, add the volume empty, and copy the files from DIR into it", is.Name, v.Name, b.Self)
+			p.Remedy = "remove the remote block, add the volume, and add that block again, each with its own apply"
+			if had.Backing != "" { // a restored node has no record of the volume, and cannot release it
+				p.Remedy += fmt.Sprintf(". Or run hanode volume release %s/%s --to DIR on %s, add the volume empty, and copy the files from DIR into it", is.Name, v.Name, b.Self)
+			}
 		default:
 			continue
 		}

@@ -3,6 +3,7 @@ package preflight
 import (
 	"encoding/json"
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/hanode/hanode/cluster"
@@ -64,6 +65,20 @@ func TestAnAddedVolumeMustNotLoseTheFilesOfThisNode(t *testing.T) {
 		must(t, os.WriteFile(b.StateDir+"/volumes/db.json", record, 0o600))
 		wantText(t, b.unfit(specOf(sv), "a"), c.want)
 		wantText(t, b.unfit(specOf(sv), "c"), "")
+	}
+}
+
+func TestReleaseIsSuggestedOnlyForAVolumeThatTheNodeKnows(t *testing.T) {
+	b, members := newChecker(t, daemontest.DB)
+	members.Grant("db", "a")
+	sv := withVolumes(t, "db", "data", "more")
+	sv.Remotes = []cluster.RemoteSpec{{Site: "lyon"}}
+	must(t, os.Mkdir(sv.Volumes[1].Backing+"/header", 0o700))
+	for _, had := range []map[string]disks.Place{nil, {"more": {Backing: sv.Volumes[1].Backing}}} {
+		got := b.unfitAdditions(specOf(sv).Service("db"), &disks.Kept{Had: had})
+		if len(got) != 1 || strings.Contains(got[0].Remedy, "volume release") != (had != nil) {
+			t.Errorf("with the record %v: got %+v", had, got)
+		}
 	}
 }
 
