@@ -135,6 +135,15 @@ func (s *scenario) findRemedy(complete []*machine) (*remedy, *machine) {
 	return nil, nil
 }
 
+// undrainAsAdvised undrains the nodes whose status names that command.
+func (s *scenario) undrainAsAdvised(nodes []*machine) {
+	for _, m := range nodes {
+		if m.drained && strings.Contains(unwrap(string(s.show(m, "status").Stdout)), "(hanode member undrain "+m.name+")") {
+			m.drained = !s.counted("member undrain", s.show(m, "member", "undrain", m.name, "--timeout", "10s").Exit)
+		}
+	}
+}
+
 // bringUp runs the remedies that status names until the service is up, and reports whether it is.
 // If a running node has complete data, that has to succeed, and without loss.
 func (s *scenario) bringUp() bool {
@@ -170,6 +179,7 @@ func (s *scenario) bringUp() bool {
 			if !required && time.Until(deadline) < patience*3/4 {
 				return false
 			}
+			s.undrainAsAdvised(complete)
 			continue
 		}
 		c := command{on: s.machine(r.Node), args: r.Command[1:], promotes: true, lossless: !r.CanLoseData || len(whole) > 0, gentle: true}
