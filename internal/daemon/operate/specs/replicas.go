@@ -24,6 +24,7 @@ func (b *Handlers) guardReplicas(ctx context.Context, in *inForce, next *cluster
 		return g, nil
 	}
 	g.Answers = b.restorePointsAtRisk(ctx, in.spec, next, replacedThere)
+	guardUnexaminedSites(&g, b.Cluster.Snapshot().State(), next, replacedThere)
 	var services []string
 	for i := range in.spec.Services {
 		if was := &in.spec.Services[i]; dropsReplicas(was, next.Service(was.Name)) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
 	. "github.com/hanode/hanode/internal/test/handlertest"
 )
@@ -40,6 +41,12 @@ func TestApplyGuardsOtherReplicasAndArchives(t *testing.T) {
 
 	added, shared := db(Volume, cache, rewind, Remote), All(Spec(db(Volume, rewind, Remote)), onB, Sleep(time.Minute))
 	try("no site had another volume", preview(added), `Plan | !Plan.Discard`, shared)
+	restored := Edit(func(st *state.State) { st.Was = []string{"earlier"} })
+	moved := EditService("db", func(s *state.Service) { s.Lock.Ticket.Term += 2 })
+	try("the other site has only had this site's specs", preview(added), `Plan | !Plan.Discard`, shared, SiteLost)
+	try("it answers after a restore", preview(added), `Plan | !Plan.Discard`, shared, restored)
+	try("it is unreachable after a restore", apply(added), `refused~at lyon cannot be examined*when lyon is reachable`, shared, restored, SiteLost)
+	try("it is unreachable after a move", preview(added), `Plan.Risk.Verdict=unknown | Plan.Discard=db`, shared, moved, SiteLost)
 	try("only the other site had it", apply(added), `refused~restore points and bookmarks`, shared,
 		Reply(callCheckBlocks, blockCheck{Replaced: map[string]time.Time{"db": Epoch.Add(time.Minute)}}))
 }

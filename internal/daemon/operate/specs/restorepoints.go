@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/replication/loss"
 )
 
@@ -34,6 +36,23 @@ func (b *Handlers) restorePointsAtRisk(ctx context.Context, now, next *cluster.S
 		}
 	}
 	return out
+}
+
+// guardUnexaminedSites covers the volumes that are added while the other site does not answer. After a restore or a move,
+// that site's archives may have a removed volume that this site never knew, and whose number the new one takes.
+func guardUnexaminedSites(g *inventory.Guard, st *state.State, next *cluster.Spec, replacedThere map[string]time.Time) {
+	for i := range next.Services {
+		is := &next.Services[i]
+		was, other := st.Compiled().Service(is.Name), is.OtherSite()
+		if _, answered := replacedThere[is.Name]; answered || other == "" || !cluster.ChangesVolumes(was, is) || was.Rewind == nil || len(is.Volumes) <= len(was.Volumes) {
+			continue
+		}
+		if len(st.Was) > 0 || st.ServiceByName(is.Name).Lock.Ticket.Term > 0 {
+			g.Remedies = append(g.Remedies, "apply this change when "+other+" is reachable")
+			g.Answers = append(g.Answers, loss.Answer{Service: is.Name, Verdict: loss.Unknown,
+				Sentence: fmt.Sprintf("the restore points of %s at %s cannot be examined, and a new volume deletes those that have another volume in its place", is.Name, other)})
+		}
+	}
 }
 
 // mayDeleteRestorePoints is shrinksArchives, but also considers volumes that were removed earlier. See lostRestorePoints for replaced.
