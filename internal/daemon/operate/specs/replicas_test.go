@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	. "github.com/hanode/hanode/internal/test/handlertest"
 )
