@@ -124,7 +124,7 @@ type blockCheck struct {
 func remoteBlock(site string) string { return "remote " + strconv.Quote(site) }
 
 // checkThere asks the other sites whether they could run the changed services. A site that does
-// not answer gives a warning only: the loss of a line never stops the work of this one.
+// not answer causes a warning. It has no entry in Stored and Replaced, so a change that could delete its data needs --discard.
 func (b *Handlers) checkThere(ctx context.Context, next *cluster.Spec, text string, changed []string, p api.Progress) (all blockCheck) {
 	all.Problems, all.Stored, all.Replaced = b.tooSlow(ctx, next), storedFiles{}, map[string]time.Time{}
 	bySite := map[string][]site.Block{}
