@@ -65,7 +65,6 @@ func (in *inputs) compose() (*api.Status, map[string]*outage) {
 	for i := range st.Services {
 		in.addServiceHere(&st.Services[i])
 	}
-	addVerifyFailures(st, in.verifyFailures)
 	in.addArchives(st)
 	in.addAlarms(st)
 	if st.Cluster.NotAdmitted != "" {
@@ -74,6 +73,7 @@ func (in *inputs) compose() (*api.Status, map[string]*outage) {
 	if !in.local {
 		addOtherNodes(st, in.peers)
 	}
+	addVerifyFailures(st, in.verifyFailures)
 	st.Cluster.UnreachableSites = in.unreachableSites
 	for i := range st.Services {
 		v := &st.Services[i]
