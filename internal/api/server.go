@@ -105,12 +105,20 @@ func (s *Server) ServeMembers(ctx context.Context, ln net.Listener, identify fun
 	})
 }
 
-// listen makes the socket under another name first, so that nobody sees it before its mode is right, and so that a
-// socket left by a crash is replaced in one step. A socket that answers belongs to a daemon that lives.
 func (s *Server) listen() (net.Listener, error) {
 	if n := sockets.Simulated(); n != nil {
 		return n.Listen(s.cfg.Socket)
 	}
+	ln, err := s.createSocket()
+	if err != nil {
+		return nil, err
+	}
+	return &controlSocket{server: s, current: ln}, nil
+}
+
+// createSocket uses a temporary name first, so that nobody sees the socket before its mode is right, and so that a
+// socket left by a crash is replaced in one step. A socket that answers belongs to a running daemon.
+func (s *Server) createSocket() (*net.UnixListener, error) {
 	path := s.cfg.Socket
 	if path == "" {
 		return nil, errors.New("api: no socket path was given")
