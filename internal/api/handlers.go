@@ -8,6 +8,9 @@ type Daemon interface {
 	Handlers() Handlers
 }
 
+// ErrorQualifier is a Daemon that can replace the error of any handler with a more accurate one.
+type ErrorQualifier interface{ QualifyError(error) error }
+
 // Handlers maps operations to the functions that carry them out. Fill it with the Bind methods of the
 // operations, so that the compiler checks each function's type.
 //

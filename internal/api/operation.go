@@ -110,7 +110,11 @@ func (o Op[R, A]) Call(ctx context.Context, b Backend, r R, p Progress) (answer 
 	if !ok {
 		return answer, unsupported(o.Route)
 	}
-	return handler(ctx, r, p)
+	answer, err = handler(ctx, r, p)
+	if q, ok := b.(ErrorQualifier); ok && err != nil {
+		err = q.QualifyError(err)
+	}
+	return answer, err
 }
 
 // Get runs an operation that reports no progress.

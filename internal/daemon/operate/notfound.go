@@ -1,0 +1,16 @@
+package operate
+
+import "github.com/hanode/hanode/internal/api"
+
+// QualifyError keeps a daemon from denying that something exists before it has the cluster's state. After a start, that state is empty
+// until a leader has confirmed the log.
+func (b *Backend) QualifyError(err error) error {
+	if api.AsError(err).Code != api.CodeNotFound {
+		return err
+	}
+	if c := b.cfg.Member.Snapshot(); c.Err() != nil || c.Joined() {
+		return err
+	}
+	return &api.Error{Code: api.CodeNoQuorum, What: "this node does not have the cluster's current state yet",
+		Why: "no quorum has admitted it since its daemon started", Do: "run hanode status to see which members it is waiting for"}
+}
