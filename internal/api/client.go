@@ -84,7 +84,7 @@ func dialError(err error, socket string) error {
 		return e
 	}
 	return &Error{Code: CodeUnreachable, What: "cannot connect to the hanode daemon on this machine", Why: err.Error(),
-		Do: "start it with systemctl start hanode, or select another daemon with --socket", cause: err}
+		Do: "if this machine is not a member yet, run hanode init or hanode join. Otherwise run systemctl start hanode, or select another daemon with --socket", cause: err}
 }
 
 // failed makes an *Error of what net/http returns.

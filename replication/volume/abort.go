@@ -35,7 +35,7 @@ func preparePoint(path string) error {
 		return fmt.Errorf("mount point %s: %w", path, err)
 	}
 	if len(names) > 0 {
-		return fmt.Errorf("mount point %s is not empty (%s, …), and the volume would hide its contents: move them elsewhere, or turn the directory into the volume with `hanode volume adopt`", path, names[0].Name())
+		return fmt.Errorf("mount point %s is not empty (%s, …), and the volume would hide its contents: move them elsewhere. Only a volume that has no data on any node can take them over, with `hanode volume adopt`", path, names[0].Name())
 	}
 	d, err := os.Open(path)
 	if err != nil {

@@ -102,7 +102,7 @@ func CheckFresh(path string) error {
 	if b, err := os.ReadFile(filepath.Join(path, "identity.json")); err == nil {
 		var have Identity
 		if json.Unmarshal(b, &have) == nil && have.Name != "" {
-			return fmt.Errorf("%s is already the state directory of %s in cluster %q; choose a different directory with --data, or move this one away", path, have.Name, have.Cluster)
+			return fmt.Errorf("%s is already the state directory of %s in cluster %q, so this machine needs no further setup (see hanode status). To use it for another cluster, remove it from this one first, or choose a different directory with --data", path, have.Name, have.Cluster)
 		}
 		return fmt.Errorf("%s already contains a member identity; choose a different directory with --data, or move this one away", path)
 	}

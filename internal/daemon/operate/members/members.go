@@ -84,6 +84,10 @@ func (b *Handlers) canLose(what, name string, first bool) error {
 		why, do := name+" has active services", "move its services away first with hanode member drain "+name
 		if m.No != c.Self() && !c.Alive(m.No) {
 			do = "wait for the failover. If there is none, hanode status shows the command that starts the services on another node"
+			if kept := keptOnlyOn(c.State(), name); len(kept) > 0 {
+				do = fmt.Sprintf("bring %s back, because only it has the latest writes of %s. To continue with the older data of the excluded nodes, "+
+					"run hanode service clear %[2]s --discard %[2]s, then repeat this command", name, kept[0])
+			}
 			if unfenced := c.State().WhyNotRemovable(m); unfenced != "" {
 				why, do = why+". "+unfenced, "hanode fence status"
 			}
@@ -99,6 +103,9 @@ func (b *Handlers) canLose(what, name string, first bool) error {
 		if n == c.Self() || c.Alive(n) {
 			alive = alive.With(n)
 		}
+	}
+	if alive == rest && !c.State().Group.Majority(alive) {
+		return api.Refusal(refused, "the other voters have no quorum without "+name, "add another node or a witness first with hanode node add")
 	}
 	if !c.State().Group.Majority(alive) || alive.Len() < rest.Majority() {
 		return api.Refusal(refused, "the remaining reachable voters would have no quorum", "start the unreachable members first; see hanode status")

@@ -34,7 +34,23 @@ func (b *Handlers) assessRemoval(ctx context.Context, what, name string) removal
 			r.warnings = append(r.warnings, warning)
 		}
 	}
+	for _, service := range keptOnlyOn(b.Cluster.Snapshot().State(), name) {
+		r.Answers = append(r.Answers, loss.Answer{Service: service,
+			Sentence: fmt.Sprintf("the excluded nodes would start %s without the writes that %s has accepted since their exclusion", service, name)})
+		r.Remedies = append(r.Remedies, fmt.Sprintf("let an excluded node of %s reach %s again", service, name))
+	}
 	return r
+}
+
+// keptOnlyOn names the active/active services from which all nodes except one are excluded. Removing that node readmits the others.
+func keptOnlyOn(st *state.State, node string) (services []string) {
+	m := st.MemberByName(node)
+	for i := range st.Services {
+		if s := &st.Services[i]; m != nil && s.Side.Excluded != 0 && s.Lock.Eligible&^s.Side.Excluded == cluster.SetOf(m.No) {
+			services = append(services, s.Name)
+		}
+	}
+	return services
 }
 
 // stranded warns when the member is the only in-sync replica of a service. The cluster never starts
