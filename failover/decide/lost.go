@@ -3,42 +3,28 @@ package decide
 import (
 	"slices"
 
-	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/failover/plan"
 )
 
-// lostBy states what a Grant may lose. A write that the mode does not protect counts as kept only with evidence of a flush (S3).
+// lostBy states what a Grant may lose. It returns "" for the first start of a service without data.
 func (c *Core) lostBy(v *service, g lock.Grant) string {
-	const none, unsynced = "no acknowledged writes", "possibly writes that were not fsynced"
-	s, f := c.rec(v), c.facts(v)
-	release, arrival := v.released[s.Lock.Epoch], c.st.Decision(s.SiteMove.Decision)
-	switch {
-	case f.Spec == nil:
-		return "unknown"
-	case s.Lock.Holder.Node != 0 && s.Lock.Holder.Inc == 0 && len(f.Spec.Volumes) > 0 && s.Files > 1:
-		return "unknown, because the service was removed and applied again; the decision of that apply names anything that was discarded"
-	case c.st.FlushedAtShutdown(s) && len(f.Spec.Memories)+len(f.Spec.Disks) == 0:
-		return none
-	case len(g.Reports) > 0:
-		return unsynced + ", because " + plan.WhyAllLostWrites(&s.Lock)
-	case c.st.NeverServed(s):
-		if arrival != nil && arrival.MayHaveLostWrites() {
-			return arrival.Lost
-		}
-		return none
-	case s.Lock.Epoch == 0, release.drained():
-		return none
-	case g.To.Node != s.Lock.Holder.Node && f.Unreplicated() != "":
-		return "possibly " + f.Unreplicated()
-	case slices.ContainsFunc(f.Spec.Volumes, cluster.VolumeSpec.Image):
-		return unsynced + ", because no flush of the image was recorded"
-	case len(f.Spec.Disks) > 0:
-		return unsynced
-	case len(f.Spec.Memories) > 0 && f.Unreplicated() != "":
-		return "possibly " + f.Unreplicated()
+	s := c.rec(v)
+	if s.Lock.Epoch == 0 && !s.Lock.Data {
+		return ""
 	}
-	return none // the replica was in sync, or is that of the last active node
+	release := v.released[s.Lock.Epoch]
+	p := claim.Promotion{Spec: c.spec(v), InSync: true, SameNode: g.To.Node == s.Lock.Holder.Node, // the lock refuses any other replica
+		NeverServed: s.Lock.Epoch == 0 || c.st.NeverServed(s), Flushed: release.drained(), FlushedAtShutdown: c.st.FlushedAtShutdown(s)}
+	p.Recreated = s.Lock.Holder.Node != 0 && s.Lock.Holder.Inc == 0 && p.Spec != nil && len(p.Spec.Volumes) > 0 && s.Files > 1
+	if len(g.Reports) > 0 {
+		p.CachesLost = plan.WhyAllLostWrites(&s.Lock)
+	}
+	if arrival := c.st.Decision(s.SiteMove.Decision); arrival != nil && arrival.MayHaveLostWrites() {
+		p.LostOnArrival = arrival.Lost
+	}
+	return p.Loss().String()
 }
 
 // drained also understands older versions, which do not set Flushed. They send these kinds only after a drain.

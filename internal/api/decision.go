@@ -142,7 +142,7 @@ const (
 	RiskUnknown = "unknown"
 )
 
-// Risk is what an order may lose.
+// Risk is what a command may lose. The zero value means that nobody has assessed it.
 type Risk struct {
 	Bytes      int64  `json:"bytes"`
 	Operations int64  `json:"operations"`
@@ -157,8 +157,8 @@ type Risk struct {
 // Every other command gets its risk from the state of the replicas.
 var NoReplicaAffected = Risk{Text: RiskNothing}
 
-// None says that nothing is at risk.
-func (r Risk) None() bool { return r.Bytes == 0 && r.Operations == 0 && !r.Unknown }
+// None reports whether the risk was assessed, and nothing is at risk.
+func (r Risk) None() bool { return r != Risk{} && r.Bytes == 0 && r.Operations == 0 && !r.Unknown }
 
 // Classes of a change of the spec: when it takes effect.
 const (

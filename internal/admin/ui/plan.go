@@ -71,6 +71,9 @@ func VolumePrompt(w io.Writer, a *api.VolumeAnswer, o Options) {
 
 // RiskText says what an order may lose.
 func RiskText(r api.Risk) string {
+	if r == (api.Risk{}) {
+		return "unknown, because the daemon did not assess it."
+	}
 	if r.Verdict != "" {
 		return clean(r.Text) + "."
 	}
@@ -78,10 +81,7 @@ func RiskText(r api.Risk) string {
 		return "nothing"
 	}
 	if r.None() {
-		if r.Text != "" {
-			return "nothing. " + clean(r.Text)
-		}
-		return "nothing (0 bytes)."
+		return "nothing. " + clean(r.Text)
 	}
 	t := fmt.Sprintf("%s in %s", human.Bytes(r.Bytes), count(r.Operations, "acknowledged operation"))
 	switch {

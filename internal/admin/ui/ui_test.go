@@ -261,7 +261,7 @@ func plans(out map[string]func(io.Writer)) {
 		return api.Step{N: n, Text: text, Who: who, TookMs: ms(d)}
 	}
 	out["plan-switchover"] = func(w io.Writer) {
-		Plan(w, &api.Plan{Order: "switchover of db, a to b", Base: 40213, ExpectedMs: ms(4200 * time.Millisecond), OutageMs: ms(30 * time.Millisecond),
+		Plan(w, &api.Plan{Order: "switchover of db, a to b", Base: 40213, Risk: api.NoReplicaAffected, ExpectedMs: ms(4200 * time.Millisecond), OutageMs: ms(30 * time.Millisecond),
 			Steps: []api.Step{step(1, 2*time.Millisecond, "hold new writes", "a"), step(2, 8*time.Millisecond, "the standby confirms everything", "a", "b"),
 				step(3, 6*time.Millisecond, "grant of epoch 8 to b", "w"), step(4, 4184*time.Millisecond, "10.0.0.50 announced, postgres ready", "b")}}, "hanode switchover db", opts())
 	}

@@ -16,7 +16,7 @@ func (f *Fake) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) (*
 	if len(f.Broken) > 0 {
 		return nil, &api.Error{Code: api.CodeInvalid, What: r.File + " is not valid", Do: "fix it, then run hanode spec check " + r.File, Problems: f.Broken}
 	}
-	plan := &api.Plan{Changes: []api.SpecDelta{{Object: "service db, check sql", Key: "every", From: "1s", To: "2s", Class: api.ClassLive}}}
+	plan := &api.Plan{Risk: api.NoReplicaAffected, Changes: []api.SpecDelta{{Object: "service db, check sql", Key: "every", From: "1s", To: "2s", Class: api.ClassLive}}}
 	if err := f.mayApply(r); err != nil {
 		return nil, err
 	}
@@ -71,7 +71,7 @@ func (f *Fake) move(ctx context.Context, kind, name, to string, o api.Order, los
 		return nil, api.Refusal(fmt.Sprintf("%s to %s refused", kind, to), "its replica is 312 MiB behind",
 			fmt.Sprintf("wait: hanode wait %s --for in-sync", name))
 	}
-	plan := &api.Plan{ExpectedMs: ms(4200), OutageMs: ms(30), Steps: []api.Step{
+	plan := &api.Plan{Risk: api.NoReplicaAffected, ExpectedMs: ms(4200), OutageMs: ms(30), Steps: []api.Step{
 		{N: 1, Text: "hold new writes", Who: []string{s.Active}, TookMs: ms(2)},
 		{N: 2, Text: "the standby confirms everything", Who: []string{to}, TookMs: ms(8)},
 		{N: 3, Text: "grant of the next epoch", Who: []string{"w"}, TookMs: ms(6)},
@@ -129,7 +129,7 @@ func (f *Fake) Recover(ctx context.Context, r api.RecoverRequest, p api.Progress
 	if quorum {
 		return nil, api.Refusal("recover refused", "there is a quorum", "hanode status")
 	}
-	plan := &api.Plan{VerifiedOff: []string{"a", "w"}, Steps: []api.Step{{N: 1, Text: "fork"}}}
+	plan := &api.Plan{Risk: api.NoReplicaAffected, VerifiedOff: []string{"a", "w"}, Steps: []api.Step{{N: 1, Text: "fork"}}}
 	return f.order(ctx, "recover "+r.Keep, r.Order, plan, p, func(*api.Decision) (*api.Outcome, error) {
 		return &api.Outcome{Text: "forked", OutageMs: -1, Next: []string{"hanode token create"}}, nil
 	})
@@ -137,7 +137,7 @@ func (f *Fake) Recover(ctx context.Context, r api.RecoverRequest, p api.Progress
 
 // simple is an order without a plan worth mentioning.
 func (f *Fake) simple(ctx context.Context, what string, o api.Order, p api.Progress, do func() string) (*api.Outcome, error) {
-	plan := &api.Plan{Steps: []api.Step{{N: 1, Text: what, TookMs: ms(5)}}}
+	plan := &api.Plan{Risk: api.NoReplicaAffected, Steps: []api.Step{{N: 1, Text: what, TookMs: ms(5)}}}
 	return f.order(ctx, what, o, plan, p, func(*api.Decision) (*api.Outcome, error) {
 		return &api.Outcome{Text: do(), OutageMs: -1}, nil
 	})

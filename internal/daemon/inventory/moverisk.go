@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/replication/loss"
 )
@@ -23,7 +24,10 @@ func (b *Surveyor) MoveRisk(ctx context.Context, moves ...Move) api.Risk {
 	for i, inv := range b.Inventories(ctx, services) {
 		m := moves[i]
 		if inv.Find(m.From) == nil {
-			continue // the service has no data
+			if why := b.whyUnassessed(inv); why != "" {
+				answers = append(answers, loss.Answer{Service: m.Service, Sentence: "unknown for " + m.Service + ", because " + why})
+			}
+			continue
 		}
 		inv.Replicas = slices.DeleteFunc(inv.Replicas, func(r loss.Replica) bool {
 			return r.Node != m.From && r.Node != m.To && (m.To != "" || r.Site != own)
@@ -36,6 +40,17 @@ func (b *Surveyor) MoveRisk(ctx context.Context, moves ...Move) api.Risk {
 		answers = append(answers, loss.Assess(inv, loss.Action{Kind: loss.Delete, Nodes: []string{m.From}}))
 	}
 	return RiskOf(answers...)
+}
+
+// whyUnassessed explains why a move has an unknown risk if the node that it leaves has no replica. It returns "" for a service without data.
+func (b *Surveyor) whyUnassessed(inv loss.Inventory) string {
+	if len(inv.Replicas) > 0 {
+		return "the replica of its last active node cannot be examined"
+	}
+	if spec := b.Cluster.Snapshot().State().Compiled(); spec != nil && claim.ReplicatesItself(spec.Service(inv.Service)) {
+		return claim.OwnReplication
+	}
+	return ""
 }
 
 // StopWarnings are the notes for a plan that stops services. A stop changes no replica, but it ends

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/failover/notify"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/local"
@@ -84,9 +85,7 @@ func (in *inputs) compose() (*api.Status, map[string]*outage) {
 		} else if v.Site != "" && v.State != api.StateStopped && v.Protection == api.Protected { // it has just changed sites
 			v.Protection = api.Degraded
 		}
-		if worse(v.Protection, st.Cluster.Protection) {
-			st.Cluster.Protection = v.Protection
-		}
+		st.Cluster.Protection = claim.Reported(st.Cluster.Protection).And(claim.Reported(v.Protection)).String()
 	}
 	outages := outagesOf(in.cluster, st)
 	for i := range st.Services {

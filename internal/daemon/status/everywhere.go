@@ -6,6 +6,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
@@ -14,6 +15,8 @@ import (
 // serviceEverywhere tells of a service that each node of its list runs for itself.
 func serviceEverywhere(c *snapshot.Detail, view *plan.View, s *state.Service, f *plan.Service, out *api.Service) {
 	var well, ill []string
+	spareVote := true
+	evidence := claim.Everywhere{RunsWithoutQuorum: !f.Spec.StopsOnPartition()}
 	reachable, starting, unknown := false, false, false
 	kept := slices.DeleteFunc(slices.Clone(f.Spec.Nodes), func(name string) bool {
 		m := c.State().MemberByName(name)
@@ -31,7 +34,8 @@ func serviceEverywhere(c *snapshot.Detail, view *plan.View, s *state.Service, f 
 		case m.No == c.Self() && c.Barred(s.No) != "":
 			ill, reachable = append(ill, name+" is isolated from the quorum"), true
 		case f.Reports[m.No].Ready && !f.Reports[m.No].Unhealthy:
-			well = append(well, name)
+			well, evidence.Ready = append(well, name), append(evidence.Ready, readiness(view, f, m.No))
+			spareVote = spareVote && hasSpareVote(c, view, m.No)
 		case m.No != c.Self() && !c.Alive(m.No):
 			ill, unknown = append(ill, unknownOn(name)), true
 		case isStarting(f, m.No):
@@ -40,11 +44,12 @@ func serviceEverywhere(c *snapshot.Detail, view *plan.View, s *state.Service, f 
 			ill, reachable = append(ill, name+" is unhealthy"), true
 		}
 	}
+	evidence.SpareVote = claim.Current(spareVote)
 	out.Since = api.Time{}
 	addOperatorState(out, s, c.Wall())
-	switch {
+	switch proven := evidence.Protection(view.Timing.Kick); {
 	case s.Stopped:
-		out.State, out.Protection = api.StateStopped, api.Protected
+		out.State, out.Protection = api.StateStopped, claim.Stopped(claim.Current(s.Stopped)).String()
 		out.SetOutlook(api.OutlookNone, "-")
 		return
 	case len(well) == 0 && unknown: // the other members still reach a node that was not excluded
@@ -63,9 +68,13 @@ func serviceEverywhere(c *snapshot.Detail, view *plan.View, s *state.Service, f 
 				ill = append(ill, "to continue with the older data of an excluded node, run hanode service clear "+s.Name+" --discard "+s.Name)
 			}
 		}
-	case len(ill) == 0 && len(well) > 1:
-		out.State, out.Protection = api.StateActive, api.Protected
+	case len(ill) == 0 && proven.Holds():
+		out.State, out.Protection = api.StateActive, proven.String()
 		out.SetOutlook(api.OutlookOthersContinue, api.OthersGoOn)
+	case len(well) > 1 && !spareVote && f.Spec.StopsOnPartition():
+		out.State, out.Protection = api.StateActive, api.Degraded
+		out.SetOutlook(api.OutlookDown, "DOWN if the quorum is lost")
+		out.ProtectionReasons = append(out.ProtectionReasons, api.ReasonNoSpareVote)
 	default:
 		out.State, out.Protection = api.StateActive, api.Degraded
 		out.SetOutlook(api.OutlookOthersContinue, api.OthersGoOn)

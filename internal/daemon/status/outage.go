@@ -9,6 +9,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
@@ -20,15 +21,13 @@ const RecoverAfter = 60 * time.Second
 
 // outage is what keeps this site from starting a service that it holds. Its methods are pure.
 type outage struct {
-	service  string
-	self     string
-	nodes    []string // that may run it
-	members  []string // of this site, with witnesses
-	up       []string // those of members that are reachable
-	hasData  bool
-	unsynced bool // a failover can lose writes that were not fsynced
-	async    bool // a failover can lose acknowledged writes
-	hasDisk  bool // a shared disk, whose cached writes are lost with the node
+	service string
+	self    string
+	nodes   []string // that may run it
+	members []string // of this site, with witnesses
+	up      []string // those of members that are reachable
+	hasData bool
+	loss    claim.Loss // of a failover to an in-sync node
 
 	quorumLost time.Duration // 0: there is a quorum
 	automatic  bool          // a node starts it without an operator
@@ -46,9 +45,11 @@ func outageOf(self string, c *snapshot.Detail, view *plan.View, s *state.Service
 	if f == nil || f.Spec == nil || f.Spec.Run == "everywhere" || s.Stopped {
 		return nil
 	}
-	o := &outage{service: s.Name, self: self, nodes: f.Spec.Nodes, inSync: inSyncNames(st, s), hasData: s.Lock.Data, hasDisk: len(f.Spec.Disks) > 0,
-		unsynced: f.PowerLost || slices.ContainsFunc(f.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "sync-on-fsync" }),
-		async:    slices.ContainsFunc(f.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "async" })}
+	failover := claim.Promotion{Spec: f.Spec, InSync: true}
+	if f.PowerLost {
+		failover.CachesLost = plan.WhyAllLostWrites(&s.Lock)
+	}
+	o := &outage{service: s.Name, self: self, nodes: f.Spec.Nodes, inSync: inSyncNames(st, s), hasData: s.Lock.Data, loss: failover.Loss()}
 	for i := range st.Members {
 		m := &st.Members[i]
 		if m.Removed {
@@ -116,15 +117,7 @@ func (o *outage) unblocking() *api.Remedy {
 	if o.automatic || o.unblock == nil {
 		return nil
 	}
-	r := &api.Remedy{Command: append([]string{"hanode"}, o.unblock...), Node: o.self, CanLoseData: o.async, Text: o.unblocks + ". No acknowledged write is lost."}
-	if o.async {
-		r.Text = o.unblocks + ". The volume is asynchronous, so the newest writes may be lost."
-	} else if o.unsynced {
-		r.Text = o.unblocks + ". No fsynced write is lost."
-	} else if o.hasDisk {
-		r.Text = o.unblocks + ". Writes that were not fsynced may be lost."
-	}
-	return r
+	return &api.Remedy{Command: append([]string{"hanode"}, o.unblock...), Node: o.self, CanLoseData: o.loss.Severe(), Text: o.unblocks + ". " + o.loss.Forecast()}
 }
 
 // stuck says that only force or recover can start the service at this site.
@@ -156,7 +149,7 @@ func (o *outage) lastResort(inv loss.Inventory) *api.Remedy {
 	case o.quorumLost > 0:
 		return o.recoverOn(node)
 	}
-	r := &api.Remedy{Command: []string{"hanode", "force", o.service, "--to", node, "--accept-loss"}, Node: node, CanLoseData: o.hasData, Text: "Start " + o.service + " on " + node + "."}
+	r := &api.Remedy{Command: []string{"hanode", "force", o.service, "--to", node, "--accept-loss"}, Node: node, CanLoseData: o.hasData || o.loss.Severe(), Text: "Start " + o.service + " on " + node + "."}
 	if o.hasData {
 		r.Text = fmt.Sprintf("Start %s on %s, which has the newest reachable replica. Acknowledged writes may be lost. Add --plan to see what is at risk.", o.service, node)
 	}

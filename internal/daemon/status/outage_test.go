@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/replication/loss"
 )
 
@@ -50,22 +51,13 @@ func TestTheLastResortFirstNamesAnUnavailableInSyncStandby(t *testing.T) {
 	}
 }
 
-func TestAFailoverOfAnAsynchronousVolumeCanLoseData(t *testing.T) {
-	for _, async := range []bool{false, true} {
-		o := &outage{self: "b", async: async}
+func TestARemedyStatesTheLossOfTheFailover(t *testing.T) {
+	for mode, want := range map[string]string{"sync": "No acknowledged write is lost.", "sync-on-fsync": "No fsynced write is lost.", "async": "Data loss: possibly the latest writes"} {
+		spec := &cluster.ServiceSpec{Volumes: []cluster.VolumeSpec{{Mode: mode}}}
+		o := &outage{self: "b", loss: claim.Promotion{Spec: spec, InSync: true}.Loss()}
 		o.unblockWith("Approve", "approve", "db")
-		if r := o.unblocking(); r.Line() != "hanode approve db" || r.CanLoseData != async {
-			t.Errorf("async %v: %+v", async, r)
-		}
-	}
-}
-
-func TestARemedyPromisesOnlyFsyncedWritesInSyncOnFsync(t *testing.T) {
-	for unsynced, want := range map[bool]string{false: "Approve. No acknowledged write is lost.", true: "Approve. No fsynced write is lost."} {
-		o := &outage{self: "b", unsynced: unsynced}
-		o.unblockWith("Approve", "approve", "db")
-		if got := o.unblocking().Text; got != want {
-			t.Errorf("got %q, want %q", got, want)
+		if r := o.unblocking(); r.Line() != "hanode approve db" || r.CanLoseData != (mode == "async") || !strings.HasPrefix(r.Text, "Approve. "+want) {
+			t.Errorf("%s: %+v", mode, r)
 		}
 	}
 }

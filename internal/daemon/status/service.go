@@ -10,6 +10,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lease"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/failover/service"
@@ -69,10 +70,13 @@ func ServiceStatus(c *snapshot.Detail, view *plan.View, s *state.Service) api.Se
 	}
 	_, total, _, quorum := c.Quorum()
 	isolated := !alive && !quorum && out.State != api.StateHeld && out.State != api.StateStopped && missing(c.Snapshot) != ""
+	spareVote := hasSpareVote(c, view, h.Node)
+	proven := claim.ActiveStandby{SpareVote: claim.Current(spareVote), Automatic: claim.Current(o.Protected),
+		ActiveReady: readiness(view, f, h.Node), StandbyReady: readiness(view, f, o.Standby)}.Protection(view.Timing.Kick)
 	out.Protection = api.Degraded
 	switch {
 	case out.State == api.StateStopped:
-		out.Protection, out.ProtectionReasons = api.Protected, nil
+		out.Protection, out.ProtectionReasons = claim.Stopped(claim.Current(s.Stopped)).String(), nil
 		out.SetOutlook(api.OutlookNone, "-")
 	case isolated:
 		out.Protection = api.Down
@@ -93,8 +97,10 @@ func ServiceStatus(c *snapshot.Detail, view *plan.View, s *state.Service) api.Se
 		}
 		out.ProtectionReasons = append(out.ProtectionReasons, api.ReasonOneVote)
 		out.SetOutlook(api.OutlookDown, api.DownUntil(out.Active))
-	case o.Protected && quorum && out.StandbyState == "ready" && out.State == api.StateActive:
-		out.Protection = api.Protected
+	case o.Protected && !spareVote: // a failover would work, but the active node depends on another member for its quorum
+		out.ProtectionReasons = append(out.ProtectionReasons, api.ReasonNoSpareVote)
+	case out.State == api.StateActive && proven.Holds():
+		out.Protection = proven.String()
 	}
 	if out.Protection == api.Degraded && len(out.ProtectionReasons) == 0 && !o.Protected { // of a protected one that is not ready, the state and the note tell why
 		out.ProtectionReasons = append(out.ProtectionReasons, api.ReasonNoStandby)

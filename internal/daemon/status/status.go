@@ -10,6 +10,7 @@ import (
 	"github.com/hanode/hanode/cluster/link"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/membership"
@@ -76,26 +77,24 @@ func (in *inputs) addCluster(out *api.Status) {
 	s := c.State()
 	view := c.View()
 	t := s.Timing()
-	out.Cluster = api.Cluster{Name: s.Name, ID: s.ClusterID, Protection: api.Protected, Profile: t.Profile, LeaseMs: api.Ms(t.TTL), SpecVersion: s.Spec.N, FeatureLevel: s.FeatureLevel}
+	protection := claim.Cluster{SpareVote: claim.Current(hasSpareVote(c, view, c.Self())), Admitted: claim.Current(c.Joined())}.Protection()
+	out.Cluster = api.Cluster{Name: s.Name, ID: s.ClusterID, Protection: protection.String(), Profile: t.Profile, LeaseMs: api.Ms(t.TTL), SpecVersion: s.Spec.N, FeatureLevel: s.FeatureLevel}
 	if n := c.Leader(); n != 0 {
 		out.Cluster.Leader = s.MemberName(n)
 	}
 	heard, total, needed, ok := c.Quorum()
 	out.Cluster.Votes = api.Votes{Heard: heard, Total: total, Needed: needed}
 	out.Cluster.Quorum = ok
-	if total < 3 {
-		out.Cluster.Protection = api.Degraded // whatever runs, or nothing: the loss of any member stops all
-	}
 	for i := range s.Members {
 		if m := &s.Members[i]; !m.Removed {
 			out.Members = append(out.Members, MemberStatus(c.Snapshot, m))
 		}
 	}
 	if !ok {
-		out.Cluster.Protection, out.Cluster.Awaiting = api.Degraded, Awaiting(c.Snapshot, needed, total)
+		out.Cluster.Awaiting = Awaiting(c.Snapshot, needed, total)
 		out.Cluster.QuorumLostAt = api.At(out.At.Add(-c.QuorumLost()).Round(100 * time.Millisecond))
 	} else if !c.Joined() {
-		out.Cluster.Protection, out.Cluster.NotAdmitted = api.Degraded, notAdmitted
+		out.Cluster.NotAdmitted = notAdmitted
 	}
 	out.Cluster.Partitions = partitionsOf(view)
 	for i := range s.Services {
@@ -127,9 +126,10 @@ func missing(c *snapshot.Snapshot) string {
 	return strings.Join(names, " or ")
 }
 
-func worse(a, b string) bool {
-	rank := map[string]int{api.Protected: 0, api.Degraded: 1, api.Down: 2}
-	return rank[a] > rank[b]
+// votesPending reports whether members are about to be given a vote. With fewer than three members, only the first one votes.
+func votesPending(st *state.State) bool {
+	r := st.VoteRolesInForce()
+	return (r.Voters|r.Others).Len() >= state.MinVoters && !membership.HasItsVoters(st)
 }
 
 func MemberStatus(c *snapshot.Snapshot, m *state.Member) api.Member {
@@ -154,7 +154,7 @@ func MemberStatus(c *snapshot.Snapshot, m *state.Member) api.Member {
 			out.State = api.MemberDraining
 		case m.Drained:
 			out.State = api.MemberDrained
-		case !out.Vote && (c.State().Group.Admission(m.No).Inc == 0 || !membership.HasItsVoters(c.State())):
+		case !out.Vote && (c.State().Group.Admission(m.No).Inc == 0 || votesPending(c.State())):
 			out.State = api.MemberJoining
 		}
 	}

@@ -131,6 +131,9 @@ func (r rowRunner) withQuorum(e *env) {
 	}
 	if r.plan != nil {
 		r.callWithoutEffect(e, "plan", client, r.build(e, request, true), r.plan)
+		if out, _ := e.answer.(*api.Outcome); out != nil && out.Plan != nil && out.Plan.Risk == (api.Risk{}) {
+			e.Error("the plan does not assess its risk")
+		}
 	}
 	if r.effect == nil {
 		r.callWithoutEffect(e, "success", client, request, r.success)

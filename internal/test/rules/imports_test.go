@@ -82,10 +82,11 @@ var mayImport = map[string][]string{
 	"cluster/placement": {"cluster"},
 
 	"failover/alarm":     {},
+	"failover/claim":     {"cluster"},
 	"failover/forecast":  {"cluster"},
 	"failover/uptime":    {},
 	"failover/plan":      {"cluster", "cluster/lock", "cluster/ticket"},
-	"failover/decide":    {"cluster", "cluster/lock", "cluster/lease", "cluster/state", "cluster/ticket", "failover/alarm", "failover/plan", "failover/uptime", "internal/base/pbwire"},
+	"failover/decide":    {"cluster", "failover/claim", "cluster/lock", "cluster/lease", "cluster/state", "cluster/ticket", "failover/alarm", "failover/plan", "failover/uptime", "internal/base/pbwire"},
 	"failover/supervise": {"cluster", "internal/base/cgroup", "internal/base/drain", "internal/base/page", "internal/base/rt"},
 	"failover/agent":     {"cluster", "failover/supervise", "internal/base/cgroup", "internal/base/rt"},
 	"failover/power":     {"cluster", "failover/supervise", "internal/base/cgroup"},
@@ -141,10 +142,10 @@ var mayImport = map[string][]string{
 	"internal/daemon/daemontest": {"cluster", "failover/decide", "internal/api", "internal/daemon/commit", "internal/daemon/peers",
 		"internal/daemon/snapshot"},
 	"internal/daemon/peers": {"cluster", "internal/api", "internal/daemon/snapshot"},
-	"internal/daemon/inventory": {"cluster", "internal/api", "internal/daemon/commit", "internal/daemon/local", "internal/daemon/membership",
+	"internal/daemon/inventory": {"cluster", "failover/claim", "internal/api", "internal/daemon/commit", "internal/daemon/local", "internal/daemon/membership",
 		"internal/daemon/peers", "internal/daemon/site", "internal/daemon/snapshot", "replication/loss"},
 	"internal/daemon/restorepoints": {"cluster", "internal/api", "internal/daemon/snapshot", "replication/delta", "replication/recorder"},
-	"internal/daemon/status": {"cluster", "failover/alarm", "failover/decide", "failover/notify", "failover/plan", "failover/service", "internal/api",
+	"internal/daemon/status": {"cluster", "failover/claim", "failover/alarm", "failover/decide", "failover/notify", "failover/plan", "failover/service", "internal/api",
 		"internal/base/smallfile", "internal/daemon/local", "internal/daemon/membership", "internal/daemon/peers", "internal/daemon/restorepoints",
 		"internal/daemon/site", "internal/daemon/snapshot", "internal/daemon/tickets", "replication"},
 	"internal/daemon/preflight": {"cluster", "replication/tree", "replication/loss", "replication/server", "internal/base/boottime", "failover/agent", "failover/power", "failover/residue", "failover/supervise/launch",
@@ -164,7 +165,7 @@ var mayImport = map[string][]string{
 		"internal/daemon/peers", "internal/daemon/preflight", "internal/daemon/restorepoints", "internal/daemon/site", "internal/daemon/snapshot",
 		"internal/daemon/status", "internal/daemon/tickets", "internal/daemon/verification", "replication/recorder",
 		"internal/daemon/moves"},
-	"internal/daemon/operate/services": {"cluster", "failover", "replication", "internal/api", "internal/daemon/commit", "internal/daemon/inventory",
+	"internal/daemon/operate/services": {"cluster", "failover/claim", "failover", "replication", "internal/api", "internal/daemon/commit", "internal/daemon/inventory",
 		"internal/daemon/local", "internal/daemon/restorepoints", "internal/daemon/snapshot", "internal/daemon/status",
 		"internal/daemon/moves"},
 	"internal/daemon/operate/members": {"cluster", "failover", "replication/loss", "internal/api", "internal/base/pki",
@@ -346,7 +347,7 @@ func TestTheDecidingCoresHaveNoClockAndNoIO(t *testing.T) {
 	allowed := []string{"fmt", "errors", "time", "sort", "slices", "strconv", "strings", "bytes", "math/bits", "encoding/json", "encoding/hex", "encoding/binary", "hash/crc32", "crypto/sha256", "net/netip", "maps", "cmp", "math"}
 	for _, p := range packages(t) {
 		switch p.ImportPath {
-		case "cluster", "cluster/schedule", "cluster/ticket", "replication/merge", "cluster/lock", "cluster/lease", "cluster/state", "failover/alarm", "failover/plan", "failover/decide", "failover/uptime", "replication", "replication/delta", "replication/insync", "replication/loss", "replication/memory/image":
+		case "cluster", "cluster/schedule", "cluster/ticket", "replication/merge", "cluster/lock", "cluster/lease", "cluster/state", "failover/alarm", "failover/claim", "failover/plan", "failover/decide", "failover/uptime", "replication", "replication/delta", "replication/insync", "replication/loss", "replication/memory/image":
 		case humanUnits, "internal/admin/health":
 		default:
 			continue

@@ -11,6 +11,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/daemon/commit"
@@ -98,7 +99,7 @@ func (b *Handlers) Force(ctx context.Context, r api.ForceRequest, _ api.Progress
 	text, next := fmt.Sprintf("%s is now assigned to %s, epoch %d", r.Service, r.To, out.Epoch), []string{"hanode status"}
 	if target := inv.Find(r.To); target != nil && target.Distrusted != "" {
 		text += ". Its replica was changed outside hanode, so the other replicas stay unchanged until you discard them"
-	} else if !plan.Risk.None() {
+	} else if !plan.Risk.None() && len(inv.Replicas) > 0 {
 		text += ". Other replicas save the writes that " + r.To + " is missing as a divergent set. If they cannot, they stay unchanged and raise an alarm"
 		next = append(next, "hanode volume divergent list "+r.Service)
 	}
@@ -140,9 +141,9 @@ func forcePlan(r *api.ForceRequest, old string, logged api.Risk, inv loss.Invent
 		}
 	}
 	if n := len(notes) - 1; plan.Risk.None() && len(plan.VerifiedOff) > 0 { // the danger comes first, not the word "nothing"
-		plan.Risk.Verdict, notes = api.RiskNothing, []string{notes[n], "otherwise " + cmp.Or(plan.Risk.Text, "nothing")}
+		plan.Risk.Verdict, notes = api.RiskNothing, []string{notes[n], "otherwise " + plan.Risk.Text}
 	}
-	plan.Risk.Text = strings.Join(notes, "; ")
+	plan.Risk.Text = cmp.Or(strings.Join(notes, "; "), plan.Risk.Text)
 	if target := inv.Find(r.To); target != nil && target.Distrusted != "" {
 		plan.Warnings = append(plan.Warnings, "the replica on "+r.To+" may be damaged, because "+target.Distrusted)
 	}
@@ -172,8 +173,11 @@ func serves(c *snapshot.Detail, s *state.Service) bool {
 // the target need not hold everything. One that was rebooted since may have lost what was not synced. While the active goes on without the witness even a target in sync
 // proves nothing, because it may have gone on alone.
 func forceRisk(st *state.State, s *state.Service, to cluster.MemberNo, now time.Time) (r api.Risk) {
+	if spec := st.Compiled(); spec != nil && claim.ReplicatesItself(spec.Service(s.Name)) {
+		return api.Risk{Unknown: true}
+	}
 	if may := s.Lock.MayHold(&st.Group, lock.Holder{Node: to, Inc: st.Group.Admission(to).Inc}); !s.Lock.Data || may == lock.Accepted && !s.Lock.Sticky {
-		return r
+		return api.Risk{Text: api.RiskNothing}
 	}
 	r.Unknown = true
 	for i := len(st.Decisions) - 1; i >= 0; i-- {

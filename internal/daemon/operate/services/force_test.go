@@ -75,7 +75,7 @@ func TestThePlanOfForceNamesANewerReplica(t *testing.T) {
 }
 
 func TestThePlanOfForceLeadsWithSplitBrain(t *testing.T) {
-	p := forcePlan(&api.ForceRequest{Service: "web", To: "a"}, "b", api.Risk{}, loss.Inventory{})
+	p := forcePlan(&api.ForceRequest{Service: "web", To: "a"}, "b", api.NoReplicaAffected, loss.Inventory{})
 	if p.Risk.Verdict == "" || p.Risk.Text != "if b is still running, this causes split brain; otherwise nothing" {
 		t.Errorf("%+v", p.Risk)
 	}
