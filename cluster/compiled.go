@@ -267,6 +267,7 @@ type AlertSpec struct {
 	Argv     []string      `json:"argv,omitempty"`
 	Severity string        `json:"severity"` // info, warn, crit
 	Repeat   time.Duration `json:"repeat"`
+	Combine  bool          `json:"combine,omitempty"` // exec, webhook
 	Account                // exec
 }
 

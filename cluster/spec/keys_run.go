@@ -247,6 +247,9 @@ func alertBlock[P any](slice func(*P) *[]cluster.AlertSpec) *Block {
 				Level: 3, Scope: PerBlock, field: at(func(a *A) any { return &a.Severity })},
 			{Name: "repeat", Type: Duration, Default: time.Hour, Min: 1000 * ms, Max: 30 * day, Class: Live, Doc: "Interval at which the notification is repeated until the alarm is acknowledged.",
 				Level: 3, Scope: PerBlock, field: at(func(a *A) any { return &a.Repeat })},
+			{Name: "combine", Type: Bool, Class: Live, Example: "true",
+				Doc:   "Makes a top-level exec or webhook alert combine the alarms of an incident into one notification. Other top-level alerts always do, and those of a service never do.",
+				Level: 6, Scope: PerBlock, field: at(func(a *A) any { return &a.Combine })},
 		}, accountKeys(&Cond{"exec", nil}, func(a *A) *cluster.Account { return &a.Account })...),
 	}, slice, func(a *A) *string { return &a.Name })
 }

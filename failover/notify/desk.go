@@ -76,11 +76,12 @@ func rank(severity string) int {
 // Desk is the pure core: it knows what stands, what was told to whom, and so what has to be told when. The zero value
 // has no alerts.
 type Desk struct {
-	alerts  []alert
-	alarms  []*standing             // in the order in which they came
-	known   map[[2]string]*standing // the same, by code and object
-	busy    map[string]bool
-	holding bool // alarms wait for Fold
+	alerts    []alert
+	alarms    []*standing             // in the order in which they came
+	known     map[[2]string]*standing // the same, by code and object
+	busy      map[string]bool
+	holding   bool   // alarms wait for Fold
+	inherited []Sent // by an earlier run of the daemon, and not sent again since
 	places
 }
 
@@ -211,7 +212,6 @@ func (d *Desk) Due(now cluster.Instant) (jobs []Job, next cluster.Instant) {
 	first := slices.Clone(d.alarms)
 	slices.SortStableFunc(first, func(a, b *standing) int { return b.weight() - a.weight() })
 	for _, s := range first {
-		held := d.heldUntil(s, now)
 		owner, _, _ := strings.Cut(s.Object, "/")
 		for i := range d.alerts {
 			a := &d.alerts[i]
@@ -224,9 +224,7 @@ func (d *Desk) Due(now cluster.Instant) (jobs []Job, next cluster.Instant) {
 				c = new(call)
 			}
 			state, at := c.wants(s, a)
-			if a.service == "" {
-				at = max(at, held)
-			}
+			at = max(at, d.heldUntil(s, a, now))
 			switch {
 			case state == "" || d.busy[id] || at <= now && len(d.busy) >= maxCalls: // the end of a call brings us back
 			case at > now:
@@ -275,6 +273,7 @@ func (d *Desk) Done(now cluster.Instant, j Job, ok bool) (gaveUp bool, retry tim
 		delete(s.calls, j.Alert)
 		return false, 0
 	case ok:
+		d.inherited = slices.DeleteFunc(d.inherited, func(old Sent) bool { return old.Alert == j.Alert && old.Code == s.Code && old.Object == s.Object })
 		*c = call{told: rank(j.Alarm.Severity), at: now, quiet: now.Add(gap), incident: j.Incident}
 		if j.State == Over {
 			c.told = 0

@@ -16,7 +16,7 @@ import (
 const sec = cluster.Instant(time.Second)
 
 func on(service, name, severity string, repeat time.Duration) alert {
-	return alert{service, cluster.AlertSpec{Name: name, Kind: "exec", Argv: []string{"/bin/" + name}, Severity: severity, Repeat: repeat}}
+	return alert{service, cluster.AlertSpec{Name: name, Kind: "exec", Argv: []string{"/bin/" + name}, Severity: severity, Repeat: repeat, Combine: true}}
 }
 
 func al(code, object, severity string) Alarm {

@@ -9,8 +9,9 @@ import (
 
 // How long an alarm waits for its incident at most, in case whatever calls Fold is stuck.
 const (
-	maxHold     = 30 * time.Second
-	maxHoldCrit = 10 * time.Second
+	maxHold      = 30 * time.Second
+	maxHoldCrit  = 10 * time.Second
+	maxHoldForID = 3 * time.Second
 )
 
 // Key identifies an alarm.
@@ -22,8 +23,8 @@ type Count struct {
 	Count int    `json:"count"`
 }
 
-// Fold combines the alarms of one incident into one notification. It applies to the alerts of the cluster.
-// The alerts of a service still receive each alarm of that service.
+// Fold combines the alarms of one incident into one notification. It applies to the alerts that combine.
+// The others receive each alarm.
 type Fold struct {
 	Incident string
 	URL      string // of the incident in the console; may be empty
@@ -68,18 +69,29 @@ func (d *Desk) Fold(seen []Key, folds []Fold) {
 	}
 }
 
-// heldUntil is the time before which the alerts of the cluster do not receive an alarm, or 0.
-func (d *Desk) heldUntil(s *standing, now cluster.Instant) cluster.Instant {
+// combines reports whether the alert gets one notification for an incident. Programs and webhooks may act on each
+// alarm, so they have to ask for that.
+func (a *alert) combines() bool {
+	return a.service == "" && (a.spec.Combine || a.spec.Kind != "exec" && a.spec.Kind != "webhook")
+}
+
+// heldUntil is the time before which an alert does not receive an alarm, or 0. A top-level alert that does not combine
+// waits only for the ID of the incident.
+func (d *Desk) heldUntil(s *standing, a *alert, now cluster.Instant) cluster.Instant {
 	if s.seen == 0 {
 		s.seen = now
 	}
-	if d.holding && !s.over && alarm.PartOf(s.Code) != alarm.Unrelated && (!s.judged || s.fold != nil && s.fold.Wait) {
-		if s.Severity == alarm.Crit {
-			return s.seen.Add(maxHoldCrit)
-		}
-		return s.seen.Add(maxHold)
+	switch {
+	case !d.holding || s.over || a.service != "" || alarm.PartOf(s.Code) == alarm.Unrelated:
+		return 0
+	case s.judged && (s.fold == nil || !s.fold.Wait || !a.combines()):
+		return 0
+	case !a.combines():
+		return s.seen.Add(maxHoldForID)
+	case s.Severity == alarm.Crit:
+		return s.seen.Add(maxHoldCrit)
 	}
-	return 0
+	return s.seen.Add(maxHold)
 }
 
 // as returns the alarm as an alert receives it. folded means that another alarm is sent in its place.
@@ -89,7 +101,9 @@ func (s *standing) as(a *alert) (out Alarm, folded bool) {
 	case f == nil || s.also || a.service != "":
 		return out, false
 	case f.Lead != Key{s.Code, s.Object}:
-		return out, true
+		return out, a.combines()
+	case !a.combines() && alarm.PartOf(s.Code) != alarm.Cause: // the alarm of one service must not describe the others
+		return out, false
 	}
 	out.Text, out.Remedy = f.Text, f.Remedy
 	return out, false

@@ -1,7 +1,7 @@
 // Package notify keeps the alarms that stand on a node, and tells people of them as the spec's alerts say: it runs a program, posts to a URL (webhook), writes to a syslog or a console, or sends mail.
 //
-// It never raises an alarm by itself and never decides what is one; it keeps nothing over a restart of the daemon, after
-// which alarms that still stand are told again.
+// It never raises an alarm by itself and never decides what is one. After a restart of the daemon, active alarms
+// are sent again, and the others are reported as over (restart.go).
 //
 // # What is told
 //

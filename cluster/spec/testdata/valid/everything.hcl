@@ -31,6 +31,7 @@ witness "w" {
 
 alert "all" {
   webhook = "https://example.org/alarm"
+  combine = true
 }
 
 service "proxy" {
@@ -300,6 +301,7 @@ service "db" {
     exec     = ["/usr/local/bin/page"]
     severity = "crit"
     repeat   = "10m"
+    combine  = true
     user     = "app"
     group    = "www-data"
   }
