@@ -1,20 +1,21 @@
 # Prometheus alerting rules. Scrape every node (hanode run --health or --metrics), because each node reports only its own view.
+# Clusters that one job scrapes need different names, which the rules take from hanode_info.
 groups:
   - name: hanode
     rules:
       - alert: HanodeServiceDown
-        expr: max by (service) (hanode_service_protected) == 0
+        expr: max by (job, cluster, service) (hanode_service_protected * on (job, instance) group_left (cluster) max by (job, instance, cluster) (hanode_info)) == 0
         for: 5s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.service }} is down"
+          summary: "{{ $labels.service }} is down in cluster {{ $labels.cluster }}"
           do: "hanode explain {{ $labels.service }}"
       - alert: HanodeServiceDegraded
-        expr: max by (service) (hanode_service_protected) == 0.5
+        expr: max by (job, cluster, service) (hanode_service_protected * on (job, instance) group_left (cluster) max by (job, instance, cluster) (hanode_info)) == 0.5
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.service }} is running but would not survive the next failure"
+          summary: "{{ $labels.service }} is running in cluster {{ $labels.cluster }} but would not survive the next failure"
           do: "hanode status"
       - alert: HanodeNoQuorum
         expr: hanode_quorum == 0
@@ -58,7 +59,7 @@ groups:
           summary: "The replica of {{ $labels.service }} on {{ $labels.member }} is {{ $value }} s behind"
           do: "hanode volume status {{ $labels.service }}"
       - alert: HanodeSlowAcknowledgements
-        expr: histogram_quantile(0.99, sum by (le, service, volume) (rate(hanode_volume_ack_seconds_bucket[5m]))) > 0.1
+        expr: histogram_quantile(0.99, sum by (le, job, instance, service, volume) (rate(hanode_volume_ack_seconds_bucket[5m]))) > 0.1
         for: 5m
         labels: { severity: warning }
         annotations:

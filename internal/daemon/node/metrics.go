@@ -73,7 +73,7 @@ func newMetrics(n *Node) *metrics {
 			Buckets: []float64{.0002, .0005, .001, .002, .005, .01, .025, .05, .1, .25}}),
 		moves: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "hanode_service_moves_total", Help: "Number of times the service was granted to a node since this daemon started, by kind, such as failover, switchover, failback, start or return."},
 			[]string{"service", "kind"})}
-	m.registry.MustRegister(m.renew, m.moves, reader{n})
+	m.registry.MustRegister(m.renew, reader{n})
 	return m
 }
 
@@ -121,7 +121,9 @@ func (r reader) Collect(ch chan<- prometheus.Metric) {
 			f.gauge(connections, float64(n.conns.Count(s.No)), s.Name)
 		}
 		f.stream(s)
+		n.metrics.moves.WithLabelValues(s.Name, "failover") // increase() misses a series that first appears with the value 1
 	}
+	n.metrics.moves.Collect(ch)
 	st, err := n.operator.Status(context.Background(), api.StatusQuery{Local: true})
 	if err != nil {
 		return // the daemon is ending
