@@ -14,7 +14,7 @@ func TestAnAlarmSaysWhatHappenedToWhatAndWhatToDo(t *testing.T) {
 		a                                    Alarm
 		code, object, severity, text, remedy string
 	}{
-		{NodeSilent.Of("b"), "node-silent", "b", "warn", "node b is unreachable", "check power and network on b; if it is permanently lost, run hanode member replace b"},
+		{NodeSilent.Of("b"), "node-silent", "b", "warn", "node b is unreachable", "check power and network on b; if it is up, check the daemon's log and state disk there; if it is permanently lost, run hanode member replace b"},
 		{LinkDown.Of("b 10.0.0.2:7400", "10.0.0.1:7400", "10.0.0.2:7400", "b"), "link-down", "b 10.0.0.2:7400", "warn", "the link from 10.0.0.1:7400 to 10.0.0.2:7400 is down, but b is still reachable over another link",
 			"check the cable, switch and firewall (TCP and UDP port 7400) of that network"},
 		{FailedOver.Of("db", "a", "b", "a is silent", "D-7"), "failed-over", "db", "warn", "db failed over automatically from a to b: a is silent", "review hanode explain D-7, then run hanode alarm ack failed-over"},

@@ -2,6 +2,12 @@ package alarm
 
 import "time"
 
+// A member is also unreachable if its daemon has exited, for example because its state disk became read-only.
+const (
+	checkMember          = "check power and network on {object}; if it is up, check the daemon's log and state disk there"
+	checkOrReplaceMember = checkMember + "; if it is permanently lost, run hanode member replace {object}"
+)
+
 // Alarms about the cluster, its members and its networks.
 var (
 	NoQuorum = declare(Kind{Code: "no-quorum", Severity: Crit, Part: Cause,
@@ -14,15 +20,20 @@ var (
 
 	NodeSilent = declare(Kind{Code: "node-silent", Severity: Warn, Ends: WithMember, Part: Cause,
 		Text:    "node {object} is unreachable",
-		Remedy:  "check power and network on {object}; if it is permanently lost, run hanode member replace {object}",
+		Remedy:  checkOrReplaceMember,
 		Section: ClusterSection,
-		Meaning: "No member has received a heartbeat from a node for 5 s.",
+		Meaning: "No member has received a heartbeat from a node for 5 s. For a drained node, the severity is `info`.",
 		Action:  "See [A node is unreachable](../troubleshooting/node-failures.md#a-node-is-unreachable).",
 		Clears:  "When the node is reachable again"})
+	// NodeNotReplaceable applies while member replace would be refused.
+	NodeNotReplaceable = variant(NodeSilent, NodeSilent.Text, checkMember)
+	DrainedNodeOffline = variant(NodeSilent,
+		"node {object} is drained and offline",
+		"after the maintenance, start {object} and run hanode member undrain {object}")
 
 	WitnessLost = declare(Kind{Code: "witness-lost", Severity: Crit, Ends: WithMember, Part: Cause,
 		Text:    "witness {object} is unreachable, so one more failure will stop the services",
-		Remedy:  "check power and network on {object}; if it is permanently lost, run hanode member replace {object}",
+		Remedy:  checkOrReplaceMember,
 		Section: ClusterSection,
 		Meaning: "No member has received a heartbeat from the witness for 5 s. One more failure will stop the " +
 			"services.",
@@ -30,11 +41,11 @@ var (
 		Clears: "When the witness is reachable again"})
 	WitnessAndQuorumLost = variant(WitnessLost,
 		"witness {object} is unreachable, and this node has no quorum",
-		WitnessLost.Remedy)
+		checkMember)
 
 	WitnessUnreachable = declare(Kind{Code: "witness-unreachable", Severity: Warn, Ends: WithMember, Part: Cause,
 		Text:    "witness {object} is unreachable; the other voters can still tolerate one more failure",
-		Remedy:  "check power and network on {object}; if it is permanently lost, run hanode member replace {object}",
+		Remedy:  checkOrReplaceMember,
 		Section: ClusterSection,
 		Meaning: "No member has received a heartbeat from a witness for 5 s. Enough other voters are reachable for a " +
 			"failover.",

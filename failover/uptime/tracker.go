@@ -263,6 +263,28 @@ func (t *Tracker) Timeline(service string) Timeline {
 	return nil
 }
 
+// DownSince returns when the current outage of a service began, or 0 if it is not known to be down.
+func (t *Tracker) DownSince(service string, now int64) int64 {
+	k := t.tracks[service]
+	if k == nil || k.last.State != Down || now-k.at > maxPause {
+		return 0
+	}
+	if rest := k.Since(k.at - 1); len(rest) > 0 && rest[0].State == Down {
+		return rest[0].From
+	}
+	return 0
+}
+
+// Downtime returns the downtime of an outage that was observed between two times, which may each be a little off.
+// It is 0 if the history has a gap there.
+func (t *Tracker) Downtime(service string, from, until int64) int64 {
+	line := t.Timeline(service)
+	if sum := line.Sum(from, until); sum.Up+sum.Down+sum.Stopped < until-from-moveSlack {
+		return 0
+	}
+	return line.Sum(from-moveSlack, until+moveSlack).Down
+}
+
 // Services lists the services that have a history, in no particular order.
 func (t *Tracker) Services() (names []string) {
 	for name := range t.tracks {

@@ -20,7 +20,7 @@ const (
 	ReasonNoStandby      = "no-standby"
 	ReasonStandbyBehind  = "standby-behind"
 	ReasonWitnessLost    = "witness-lost"
-	ReasonNoSpareVote    = "no-spare-vote" // without the active node, the reachable voters would have no quorum
+	ReasonNoSpareVote    = "no-spare-vote" // the failure of one more member could leave no quorum
 	ReasonApprovalNeeded = "approval-needed"
 	ReasonPaused         = "paused"
 	ReasonHeld           = "held"
@@ -199,6 +199,9 @@ type Service struct {
 	OwnerState string `json:"owner_state,omitempty"` // if it is away: its state at the site that owns it, if that site has reported one
 
 	RestartPending bool `json:"restart_pending,omitempty"` // the reporting node has yet to restart it for a spec change
+
+	UnservedSince Time   `json:"unserved_since,omitzero"` // when its current outage began, according to the availability history
+	PinnedTo      string `json:"pinned_to,omitempty"`     // the node that may serve it without a quorum, because the witness was lost
 }
 
 // Avoided is a node that a service is kept off.

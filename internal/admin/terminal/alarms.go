@@ -25,11 +25,17 @@ func alarmsPage() *page {
 			c.empty = "There were no alarms in the last known state."
 		}
 		alarms, other := f.st.Alarms, "fold"
+		var ended []row
 		if p.mode == 0 {
 			alarms, other = incident.Standalone(f.st), "unfold"
 			for i := range f.st.Incidents {
 				in := &f.st.Incidents[i]
-				c.rows = append(c.rows, f.incidentRow(in, word("incident"), ui.Severity(in.Severity), yesNo(in.AckedBy != ""), word(in.Title)))
+				r := f.incidentRow(in, word("incident"), ui.Severity(in.Severity), yesNo(in.AckedBy != ""), word(in.Title))
+				if in.Active() {
+					c.rows = append(c.rows, r)
+				} else {
+					ended = append(ended, r)
+				}
 			}
 		}
 		for _, a := range ui.WorstFirst(alarms) {
@@ -41,6 +47,7 @@ func alarmsPage() *page {
 					return options{keys: []binding{f.link("enter", "open", func() *page { return alarmPage(a) })}, actions: alarmActions(a)}
 				}})
 		}
+		c.rows = append(c.rows, ended...)
 		if len(f.st.Incidents) > 0 || p.mode == 1 {
 			c.keys = []binding{{"u", other + " incidents", func() tea.Cmd {
 				p.mode, p.cursor = 1-p.mode, ""

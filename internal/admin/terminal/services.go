@@ -67,7 +67,7 @@ func servicesPage() *page {
 		for _, r := range services {
 			v := r.Service
 			w := ui.ServiceWords(f.st, v)
-			if v.Run == "everywhere" {
+			if v.Run == "everywhere" && len(ui.ServingNodes(f.st, v)) == len(v.Nodes) {
 				w.Active = word("everywhere")
 			} else if ui.StandbyState(f.st, v) == "ready" {
 				w.Standby = word(v.Standby)

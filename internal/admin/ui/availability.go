@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"math"
@@ -33,7 +34,13 @@ func Availability(w io.Writer, a *api.Availability, o Options) {
 		fmt.Fprintln(w, "no services")
 		return
 	}
-	wrap(w, o, "", fmt.Sprintf("Availability since %s UTC, as recorded by %s", a.From.UTC().Format(time.DateOnly), a.Node))
+	var first time.Time // the history may be shorter than the requested period
+	for i := range a.Services {
+		if since := a.Services[i].Since; !since.IsZero() && (first.IsZero() || since.Before(first)) {
+			first = since.Time
+		}
+	}
+	wrap(w, o, "", fmt.Sprintf("Availability since %s UTC, as recorded by %s", cmp.Or(first, a.From.Time).UTC().Format(time.DateOnly), a.Node))
 	fmt.Fprintln(w)
 	var rows [][]cell
 	for i := range a.Services {

@@ -16,7 +16,13 @@ func ServingNodes(s *api.Status, v *api.Service) []string {
 		return nil
 	case v.Run != "everywhere":
 		return []string{v.Active}
-	case len(v.ServedBy) == 0 && v.Protection == api.Protected: // an older daemon
+	}
+	return readyOn(v)
+}
+
+// readyOn returns the nodes on which a service that runs everywhere is ready.
+func readyOn(v *api.Service) []string {
+	if len(v.ServedBy) == 0 && v.State == api.StateActive && v.Protection == api.Protected { // an older daemon
 		return v.Nodes
 	}
 	return v.ServedBy

@@ -44,9 +44,9 @@ func SiteGroupText(v *api.SiteService) string {
 // SiteLoss is what a service may lose if its site fails now.
 func SiteLoss(v *api.SiteService) string {
 	switch {
-	case v.NoVolumes && v.LosesMemory:
+	case v.NoVolumes && v.LosesMemory && v.LossMs >= 0:
 		return "all memory regions"
-	case v.NoVolumes:
+	case v.NoVolumes && v.LossMs >= 0:
 		return "none (no volumes)"
 	}
 	loss := "unknown"

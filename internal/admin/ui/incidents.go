@@ -11,10 +11,10 @@ import (
 	"github.com/hanode/hanode/internal/base/human"
 )
 
-// headline draws the first line of a status. A healthy cluster has none, and an ordinary alarm is shown only at the end.
-// The details and the action are left to the sections below it.
-func headline(w io.Writer, h api.Headline, o Options) {
-	if h.Cause == api.CauseNone || h.Cause == api.CauseAlarm && h.Level != api.LevelCrit {
+// headline draws the first line of a status. A healthy cluster has none, and an ordinary alarm is shown only at the end,
+// unless it displaces an incident. The details and the action are left to the sections below it.
+func headline(w io.Writer, s *api.Status, h api.Headline, o Options) {
+	if h.Cause == api.CauseNone || h.Cause == api.CauseAlarm && h.Level != api.LevelCrit && len(s.Incidents) == 0 {
 		return
 	}
 	st := map[string]style{api.LevelCrit: red, api.LevelUnknown: red, api.LevelWarn: amber}[h.Level]
@@ -24,22 +24,31 @@ func headline(w io.Writer, h api.Headline, o Options) {
 
 const indent = "      "
 
-// incidentsOnStatus draws up to limit incidents that need attention, and reports whether there are any.
-func incidentsOnStatus(w io.Writer, s *api.Status, limit int, o Options) bool {
+// problemsOnStatus draws the active incidents, then the alarms, and then the incidents that have ended. It reports
+// whether any of them needs attention.
+func problemsOnStatus(w io.Writer, s *api.Status, l layout, o Options) bool {
+	limit := l.incidents
 	open := slices.DeleteFunc(slices.Clone(s.Incidents), func(in api.Incident) bool {
 		return in.AckedBy != "" || !in.Active() && in.Affected == 0 && len(in.Alarms) == 0
 	})
 	for len(s.Services) <= neverFolded && limit < len(open) && open[limit].Active() { // the active ones are sorted first
 		limit++
 	}
-	for i := range open[:min(limit, len(open))] {
-		fmt.Fprintln(w)
-		incidentOnStatus(w, s, &open[i], o)
+	draw := func(active bool) {
+		for i := range open[:min(limit, len(open))] {
+			if open[i].Active() == active {
+				fmt.Fprintln(w)
+				incidentOnStatus(w, s, &open[i], o)
+			}
+		}
 	}
+	draw(true)
+	alarms := alarmsOnStatus(w, s, l, o)
+	draw(false)
 	if len(open) > limit {
 		wrap(w, o, "", count(int64(len(open)-limit), "more incident")+" to acknowledge (see hanode incident list)")
 	}
-	return len(open) > 0
+	return alarms || len(open) > 0
 }
 
 // incidentOnStatus draws an incident, and in full only those of its alarms that say what to do.

@@ -28,7 +28,7 @@ func Status(w io.Writer, s *api.Status, o Options) {
 }
 
 func drawStatus(w io.Writer, s *api.Status, h api.Headline, l layout, o Options) {
-	headline(w, h, o)
+	headline(w, s, h, o)
 	statusHead(w, s, o)
 	if len(s.Members) > 0 {
 		fmt.Fprintln(w)
@@ -39,8 +39,7 @@ func drawStatus(w io.Writer, s *api.Status, h api.Headline, l layout, o Options)
 	} else {
 		listedServices(w, s, o)
 	}
-	open := incidentsOnStatus(w, s, l.incidents, o)
-	open = alarmsOnStatus(w, s, l, o) || open
+	open := problemsOnStatus(w, s, l, o)
 	if cmds := NextFor(s); len(cmds) > 0 && !open {
 		fmt.Fprintln(w)
 		next(w, o, cmds)
@@ -120,8 +119,19 @@ func headNotes(w io.Writer, s *api.Status, o Options) {
 		wrap(w, o, "", notAdmitted(s)+" This status may be out of date.")
 	}
 	if cl.Quorum && !stale && cl.Votes.Total > 0 && cl.Votes.Total < 3 {
-		wrap(w, o, "", "Losing any member stops all services until "+thirdVote(s.Members))
+		wrap(w, o, "", "Losing the voter "+voters(s.Members)+" stops all services until "+thirdVote(s.Members))
 	}
+}
+
+// voters names the members with a vote, as in "a or b".
+func voters(members []api.Member) string {
+	var names []string
+	for _, m := range members {
+		if m.Vote {
+			names = append(names, m.Name)
+		}
+	}
+	return strings.Join(names, " or ")
 }
 
 // thirdVote says who is missing for three votes, and what brings them: votes go from one to three together.
@@ -186,7 +196,7 @@ func serviceTable(w io.Writer, s *api.Status, o Options) {
 func serviceRow(s *api.Status, v *api.Service) []cell {
 	active, standby := orDash(v.Active), orDash(v.Standby)
 	if v.Run == "everywhere" {
-		active, standby = strings.Join(v.Nodes, ", "), "-"
+		active, standby = orDash(strings.Join(readyOn(v), ", ")), "-"
 	}
 	if state := StandbyState(s, v); v.State == api.StateStopped {
 		standby = "-"
@@ -223,6 +233,8 @@ func StandbyState(s *api.Status, v *api.Service) string {
 		return ""
 	case m != nil && (m.State == api.MemberDrained || m.State == api.MemberDraining):
 		return api.MemberDrained
+	case v.StandbyState == "away":
+		return ReplicaState(v.StandbyState)
 	case v.StandbyState != "all":
 		return v.StandbyState
 	case m != nil && m.State == api.MemberSilent:
@@ -469,9 +481,16 @@ func remedy(w io.Writer, r *api.Remedy, o Options) {
 func reasonText(r string, v *api.Service) string {
 	switch r {
 	case api.ReasonNoStandby:
+		if v.Outlook == api.OutlookUnknown || v.Outlook == api.OutlookManual { // an unready standby may still be tried
+			return "no-standby: no other node is ready to take over"
+		}
 		return "no-standby: no other node can take over"
+	case "quorum-at-risk":
+		return "quorum-at-risk: a member could not take part in a failover. See hanode alarm list"
+	case "check-failed":
+		return "check-failed: a check is failing, so clients may not be served. See hanode alarm list"
 	case api.ReasonNoSpareVote:
-		return "no-spare-vote: without the active node, the reachable voters would have no quorum"
+		return "no-spare-vote: the failure of one more member could leave no quorum"
 	case api.ReasonStandbyBehind:
 		if v.StandbyState == "in-sync" {
 			return "standby-behind: a further replica is not in sync yet"
@@ -510,7 +529,7 @@ func reasonText(r string, v *api.Service) string {
 	case api.ReasonFenceUnverified:
 		return "fence-unverified: after a failover, the service may run on two nodes"
 	case api.ReasonOneVote:
-		return "one-vote: losing any member stops all services until a second node and a witness have joined"
+		return "one-vote: losing the only voter stops all services until the cluster has three members"
 	}
 	return r
 }
@@ -529,7 +548,7 @@ func parts(w io.Writer, s *api.Status, v *api.Service, o Options) {
 		wrap(w, o, label("process"), t)
 	}
 	for _, ch := range v.Checks {
-		if ch.State == "ok" {
+		if ch.State == "ok" || ch.State == "unknown" && ch.Output == "" && v.State != api.StateStarting { // it does not run here, or has not run yet
 			continue
 		}
 		t := clean(ch.Name) + " " + orDash(ch.State)

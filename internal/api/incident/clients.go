@@ -21,10 +21,15 @@ func ClientsOf(s *api.Status, v *api.Service) api.Clients {
 		return api.ClientsUnknown
 	case v.State == api.StateActive && v.Protection != api.Down:
 		return api.ClientsServed
-	case !s.Cluster.Quorum && v.Active == "" && len(unreachableNodes(s, v)) > 0:
+	case !s.Cluster.Quorum && v.Active == "" && len(unreachableNodes(s, v)) > 0, mayServeAlone(s, v):
 		return api.ClientsUnknown
 	}
 	return api.ClientsDown
+}
+
+// mayServeAlone reports whether the service is pinned to an unreachable node, which needs no quorum to serve it.
+func mayServeAlone(s *api.Status, v *api.Service) bool {
+	return v.Active == "" && v.PinnedTo != "" && isUnreachable(s.Member(v.PinnedTo))
 }
 
 func clientsAtOtherSite(v *api.Service) api.Clients {
@@ -82,13 +87,24 @@ func lastActive(s *api.Status, v *api.Service) string {
 	return ""
 }
 
+// failedOn is the node on which a service is known to have failed, or "". Having run the service last is no evidence.
+func failedOn(s *api.Status, v *api.Service) string {
+	switch {
+	case v.State == api.StateMoving:
+		return ""
+	case v.State == api.StateHeld || v.EffectiveOutlook() == api.OutlookFailsEverywhere:
+		return lastActive(s, v)
+	}
+	return v.Active
+}
+
 // InTransit reports whether a service is expected to serve soon.
 func InTransit(v *api.Service) bool {
 	state := v.State
 	if state == api.StateAway {
 		state = v.OwnerState
 	}
-	return state == api.StateStarting || state == api.StateMoving
+	return (state == api.StateStarting || state == api.StateMoving) && !Overdue(v)
 }
 
 // AwaitsItsTurn reports whether a member of a group is only waiting for an earlier member that is starting.
@@ -114,7 +130,7 @@ func awaited(s *api.Status, v *api.Service) *api.Service {
 type tally struct {
 	served, unknown, stopped []string
 	full                     []string // those of served whose writes fail for lack of space
-	down                     []string // failed or held
+	down                     []string // failed, held or overdue
 	starting                 []string // not ready yet, or moving
 	isolated                 bool     // there is no quorum, and unreachable nodes may be running the unknown services
 }
@@ -164,6 +180,10 @@ func (t *tally) impact() string {
 		return "No service is running."
 	}
 	var out []string
+	all := fmt.Sprint("All ", running)
+	if running == 2 {
+		all = "Both"
+	}
 	say := func(names []string, predicate string) {
 		switch {
 		case len(names) == 0:
@@ -172,9 +192,9 @@ func (t *tally) impact() string {
 		case len(names) < running:
 			out = append(out, services(names)+" are "+predicate)
 		case len(t.stopped) > 0:
-			out = append(out, fmt.Sprintf("All %d enabled services are %s", running, predicate))
+			out = append(out, all+" enabled services are "+predicate)
 		default:
-			out = append(out, fmt.Sprintf("All %d services are %s", running, predicate))
+			out = append(out, all+" services are "+predicate)
 		}
 	}
 	say(t.down, "down.")

@@ -9,12 +9,13 @@ import (
 
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // newsFor is how long the headline mentions a planned move, or an incident that affected no service.
 const newsFor = 5 * time.Minute
 
-// Headline names the most important cause in a status, and says whether clients are served. It also works with a
+// Headline names the greatest present risk in a status, and says whether clients are served. It also works with a
 // last known status and with the status of an older daemon.
 func Headline(s *api.Status) api.Headline {
 	if s.Source == api.SourceLastKnown {
@@ -25,7 +26,11 @@ func Headline(s *api.Status) api.Headline {
 	}
 	r := reading{Status: s, tally: tallyOf(s)}
 	h := &api.Headline{Level: api.LevelOK, Cause: api.CauseNone, Title: "All members are up."}
-	for _, find := range []func() *api.Headline{r.noQuorum, r.notAdmitted, r.faults, r.unreviewed, r.critical, r.news, r.inTransit, r.maintenance, r.degraded, r.warning, r.stoppedByOperator} {
+	for _, find := range []func() *api.Headline{
+		r.noQuorum, r.notAdmitted, r.faults, r.critical, r.inTransit, // what is failing now
+		r.degraded, r.warning, // what puts services at risk
+		r.maintenance, r.unreviewed, r.news, r.stoppedByOperator, // what is intended, or over
+	} {
 		if found := find(); found != nil {
 			h = found
 			break
@@ -128,6 +133,10 @@ func (r *reading) faults() *api.Headline {
 	if h == nil {
 		return nil
 	}
+	if worse := r.alarmOf(Standalone(r.Status), alarm.Crit); worse != nil && h.Level != api.LevelCrit && len(r.down)+len(r.starting) == 0 {
+		worse.Title += " " + h.Title
+		h = worse
+	}
 	if i := slices.IndexFunc(r.Services, func(v api.Service) bool { return v.Remedy != nil }); i >= 0 {
 		h.Action = sentences(h.Action, r.Services[i].Remedy.Sentence())
 	}
@@ -136,7 +145,7 @@ func (r *reading) faults() *api.Headline {
 
 func (r *reading) lostMembers(role string) (out []string) {
 	for i := range r.Members {
-		if m := &r.Members[i]; m.Role == role && isUnreachable(m) {
+		if m := &r.Members[i]; m.Role == role && isUnreachable(m) && (!inMaintenance(r.Status, m) || r.activeIncident(api.CauseNode, m.Name) != "") {
 			out = append(out, m.Name)
 		}
 	}
@@ -160,9 +169,13 @@ func (r *reading) lostNodes() *api.Headline {
 		targets = addOnce(targets, m.To)
 		return true
 	})
-	return &api.Headline{Level: api.LevelWarn, Cause: api.CauseNode, Object: lost[0], Incident: r.activeIncident(api.CauseNode, lost[0]),
+	h := &api.Headline{Level: api.LevelWarn, Cause: api.CauseNode, Object: lost[0], Incident: r.activeIncident(api.CauseNode, lost[0]),
 		Title:  list(lost, "and") + agree(lost, " is", " are") + " unreachable.",
 		Detail: sentences(failedOver(moved, targets), r.withoutFailover()), Action: checkMembers(lost)}
+	if pinned := r.named(func(v *api.Service) bool { return mayServeAlone(r.Status, v) }); len(pinned) > 0 {
+		h.Level, h.Detail = api.LevelCrit, sentences(services(pinned)+" may still be running there, and cannot fail over.", h.Detail)
+	}
+	return h
 }
 
 func failedOver(moved, targets []string) string {
@@ -205,14 +218,15 @@ func (r *reading) lostSites() *api.Headline {
 // failedServices covers the services that are down for a reason other than an unreachable node.
 func (r *reading) failedServices() *api.Headline {
 	var failed, places []string
-	held := true
+	held, overdue := true, true
 	for _, name := range r.down {
 		v := r.Service(name)
-		place := lastActive(r.Status, v)
+		place := failedOn(r.Status, v)
 		if v.State == api.StateAway {
 			place = "site " + v.Site
 		}
-		if !isUnreachable(r.Member(place)) {
+		if !isUnreachable(r.Member(lastActive(r.Status, v))) {
+			overdue = overdue && Overdue(v)
 			failed, places, held = append(failed, name), addOnce(places, place), held && v.State == api.StateHeld
 		}
 	}
@@ -227,10 +241,19 @@ func (r *reading) failedServices() *api.Headline {
 		h.Title = services(failed) + " reached the failover limit."
 	case len(failed) == 1 && first.EffectiveOutlook() == api.OutlookFailsEverywhere:
 		h.Title = first.Name + " fails on every node."
+	case overdue && len(places) == 0:
+		h.Title = "The move of " + services(failed) + " has not finished."
+	case overdue:
+		h.Title = services(failed) + agree(failed, " is", " are") + " not ready on " + list(places, "and") + "."
 	case len(places) == 0:
 		h.Title = "No node is running " + services(failed) + "."
 	default:
 		h.Title = services(failed) + " failed on " + list(places, "and") + "."
+	}
+	for i := range r.Incidents {
+		if in := &r.Incidents[i]; in.ID == h.Incident && in.Object == first.Name && len(in.Actions) > 0 && in.Actions[0] != h.Action {
+			h.Action = sentences(in.Actions[0], h.Action)
+		}
 	}
 	if first.Note != "" {
 		h.Detail = first.Name + ": " + period(clip(first.Note))
@@ -300,6 +323,9 @@ func (r *reading) unreviewed() *api.Headline {
 	if newest != nil {
 		h := ofIncident(newest, api.LevelWarn)
 		h.Action = "Review incident " + newest.ID + ", then acknowledge it."
+		if newest.Active() && len(newest.Actions) > 0 {
+			h.Action = newest.Actions[0]
+		}
 		return h
 	}
 	var moved []string // older daemons have no incidents
@@ -314,20 +340,24 @@ func (r *reading) unreviewed() *api.Headline {
 	return &api.Headline{Level: api.LevelWarn, Cause: api.CauseService, Object: moved[0], Title: services(moved) + " failed over.", Action: explainService(moved[0])}
 }
 
-func (r *reading) critical() *api.Headline { return r.alarmOf(alarm.Crit, api.LevelCrit) }
-func (r *reading) warning() *api.Headline  { return r.alarmOf(alarm.Warn, api.LevelWarn) }
+func (r *reading) critical() *api.Headline { return r.alarmOf(r.Alarms, alarm.Crit) }
+func (r *reading) warning() *api.Headline  { return r.alarmOf(r.Alarms, alarm.Warn) }
 
-func (r *reading) alarmOf(severity, level string) *api.Headline {
-	i := slices.IndexFunc(r.Alarms, func(a api.Alarm) bool { return a.Severity == severity && a.AckedBy == "" })
+// alarmOf names the first unacknowledged alarm of a severity. It skips failed-over, which describes the past, and
+// node-silent, which lostNodes judges from newer information.
+func (r *reading) alarmOf(alarms []api.Alarm, severity string) *api.Headline {
+	i := slices.IndexFunc(alarms, func(a api.Alarm) bool {
+		return a.Severity == severity && a.AckedBy == "" && a.Code != alarm.FailedOver.Code && a.Code != alarm.NodeSilent.Code
+	})
 	if i < 0 {
 		return nil
 	}
-	a := &r.Alarms[i]
+	a := &alarms[i]
 	subject := cmp.Or(a.Object, a.Member, r.Node)
 	if a.Member != "" && a.Member != subject {
 		subject += " (reported by " + a.Member + ")"
 	}
-	return &api.Headline{Level: level, Cause: api.CauseAlarm, Object: a.Object, Incident: a.Incident,
+	return &api.Headline{Level: severity, Cause: api.CauseAlarm, Object: a.Object, Incident: a.Incident,
 		Title: "The alarm " + a.Code + " is active for " + subject + ".", Detail: period(clip(a.Text)), Action: instruction(a.Remedy)}
 }
 
@@ -360,16 +390,29 @@ func (r *reading) news() (h *api.Headline) {
 	if slices.ContainsFunc(r.starting, func(name string) bool { return !slices.Contains(moved, name) }) { // the move does not explain that
 		return nil
 	}
-	title := fmt.Sprintf("Planned %s of %s from %s to %s.", last.Kind, services(moved), last.From, last.To)
+	title := fmt.Sprintf("Planned %s of %s from %s to %s", last.Kind, services(moved), last.From, last.To)
 	if last.Kind == "drain" {
-		title = fmt.Sprintf("The drain of %s moved %s to %s.", last.From, services(moved), last.To)
+		title = fmt.Sprintf("The drain of %s moved %s to %s", last.From, services(moved), last.To)
 	}
-	return &api.Headline{Level: api.LevelInfo, Cause: api.CauseOperator, Object: moved[0], Title: title, Detail: r.withoutFailover()}
+	if age := r.At.Sub(last.At.Time); age >= time.Minute {
+		title += ", " + human.Duration(age.Truncate(time.Minute)) + " ago"
+	}
+	return &api.Headline{Level: api.LevelInfo, Cause: api.CauseOperator, Object: moved[0], Title: title + ".", Detail: r.withoutFailover()}
 }
 
 func (r *reading) inTransit() *api.Headline {
 	if len(r.starting) == 0 {
 		return nil
+	}
+	for i := range r.Incidents {
+		if in := &r.Incidents[i]; in.Active() && in.Down > 0 {
+			h := ofIncident(in, api.LevelWarn)
+			h.Action = explainService(r.starting[0])
+			return h
+		}
+	}
+	if planned := r.news(); planned != nil {
+		return planned
 	}
 	state := api.StateStarting
 	if r.Service(r.starting[0]).State == api.StateMoving {
@@ -380,15 +423,21 @@ func (r *reading) inTransit() *api.Headline {
 }
 
 func (r *reading) maintenance() *api.Headline {
-	var drained []string
-	for _, m := range r.Members {
-		if m.State == api.MemberDrained || m.State == api.MemberDraining {
-			drained = append(drained, m.Name)
+	var drained, offline []string
+	for i := range r.Members {
+		if m := &r.Members[i]; isDrained(m) {
+			if drained = append(drained, m.Name); isUnreachable(m) {
+				offline = append(offline, m.Name)
+			}
 		}
 	}
 	if len(drained) > 0 {
-		return &api.Headline{Level: api.LevelInfo, Cause: api.CauseOperator, Object: drained[0], Title: list(drained, "and") + agree(drained, " is", " are") + " drained.",
-			Detail: r.withoutFailover(), Action: "After the maintenance, run hanode member undrain " + drained[0] + "."}
+		state, start := " drained.", ""
+		if len(offline) > 0 {
+			drained, state, start = offline, " drained and offline.", "start "+offline[0]+" and "
+		}
+		return &api.Headline{Level: api.LevelInfo, Cause: api.CauseOperator, Object: drained[0], Title: list(drained, "and") + agree(drained, " is", " are") + state,
+			Detail: r.withoutFailover(), Action: "After the maintenance, " + start + "run hanode member undrain " + drained[0] + "."}
 	}
 	paused := r.named(func(v *api.Service) bool { return !v.PausedUntil.IsZero() })
 	if len(paused) == 0 {
@@ -400,37 +449,68 @@ func (r *reading) maintenance() *api.Headline {
 
 // reasonTitles say why services are degraded. The verb is replaced by the services.
 var reasonTitles = map[string]string{
-	api.ReasonNoStandby:         "No standby can take over %s.",
+	api.ReasonNoStandby:         "No standby is ready to take over %s.",
 	api.ReasonStandbyBehind:     "A replica of %s is not in sync.",
 	api.ReasonWitnessLost:       "Automatic failover is suspended for %s.",
-	api.ReasonNoSpareVote:       "There are too few voters to fail over %s.",
+	api.ReasonNoSpareVote:       "The failure of one more member could stop %s.",
 	api.ReasonApprovalNeeded:    "A failover of %s needs confirmation.",
 	api.ReasonHeld:              "The failover limit is reached for %s.",
 	api.ReasonFenceUnverified:   "Fencing is not verified for %s.",
 	api.ReasonVerifyFailed:      "The standby of %s failed a check.",
+	"quorum-at-risk":            "A member could not take part in a failover of %s.",
+	"check-failed":              "A check of %s is failing.",
 	api.ReasonSiteSilent:        "The other site has not reported on %s.",
 	api.ReasonRemoteResync:      "The remote replica of %s is not in sync.",
 	api.ReasonRemoteBehind:      "The remote replica of %s is behind.",
 	api.ReasonRemoteUnreachable: "The remote replica of %s is unreachable.",
 }
 
-func (r *reading) degraded() *api.Headline {
-	if votes := r.Cluster.Votes.Total; votes > 0 && votes < 3 {
-		return &api.Headline{Level: api.LevelWarn, Cause: api.CauseDegraded, Object: r.Cluster.Name, Title: "The cluster has too few voters to fail over."}
+// degradedByMaintenance reports whether a pause or a drain accounts for the reduced protection of a service.
+func (r *reading) degradedByMaintenance(v *api.Service) bool {
+	if slices.Contains(v.ProtectionReasons, api.ReasonFenceUnverified) || slices.Contains(v.ProtectionReasons, "check-failed") {
+		return false
 	}
-	all := r.named(func(v *api.Service) bool { return v.Protection != api.Protected })
-	if len(all) == 0 {
+	return !v.PausedUntil.IsZero() || slices.ContainsFunc(r.Members, func(m api.Member) bool {
+		return isDrained(&m) && (slices.Contains(v.Nodes, m.Name) || isUnreachable(&m) && slices.Contains(v.ProtectionReasons, api.ReasonNoSpareVote))
+	})
+}
+
+func (r *reading) degraded() *api.Headline {
+	exposed := r.named(func(v *api.Service) bool { return v.Protection != api.Protected })
+	all := slices.DeleteFunc(slices.Clone(exposed), func(name string) bool { return r.degradedByMaintenance(r.Service(name)) })
+	switch votes := r.Cluster.Votes.Total; {
+	case len(all) == 0 && len(exposed) > 0:
+		return r.maintenance()
+	case votes > 0 && votes < 3:
+		return &api.Headline{Level: api.LevelWarn, Cause: api.CauseDegraded, Object: r.Cluster.Name, Title: "The cluster has too few voters to fail over."}
+	case len(all) == 0:
 		return nil
 	}
-	first := r.Service(all[0])
+	worst := slices.IndexFunc(all, func(name string) bool { return r.Service(name).EffectiveOutlook().IsDown() })
+	first := r.Service(all[max(0, worst)])
 	h := &api.Headline{Level: api.LevelWarn, Cause: api.CauseDegraded, Object: first.Name, Title: services(all) + agree(all, " is", " are") + " degraded.", Action: explainService(first.Name)}
+	switch {
+	case first.Protection != api.Degraded && first.Protection != api.Down:
+		h.Title = "The protection of " + first.Name + " is unknown."
+	case len(first.ProtectionReasons) > 0: // in case none of them has a title
+		reason := first.ProtectionReasons[0]
+		alike := r.withReason(reason)
+		h.Title = services(alike) + agree(alike, " is", " are") + " degraded (" + reason + ")."
+	}
+	if first.Note != "" {
+		h.Detail = first.Name + ": " + period(clip(first.Note))
+	}
 	for _, reason := range first.ProtectionReasons {
 		if title := reasonTitles[reason]; title != "" {
-			h.Title = strings.Replace(title, "%s", services(r.named(func(v *api.Service) bool { return slices.Contains(v.ProtectionReasons, reason) })), 1)
+			h.Title = strings.Replace(title, "%s", services(r.withReason(reason)), 1)
 			break
 		}
 	}
 	return h
+}
+
+func (r *reading) withReason(reason string) []string {
+	return r.named(func(v *api.Service) bool { return slices.Contains(v.ProtectionReasons, reason) })
 }
 
 func (r *reading) stoppedByOperator() *api.Headline {

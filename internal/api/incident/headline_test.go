@@ -21,7 +21,7 @@ func TestTheHeadlineNamesTheCauseAndSaysWhetherClientsAreServed(t *testing.T) {
 		clients  api.Clients
 		line     string
 	}{
-		{2, func(*world) {}, "ok", api.ClientsServed, "All members are up. All 2 services are serving clients."},
+		{2, func(*world) {}, "ok", api.ClientsServed, "All members are up. Both services are serving clients."},
 		{0, func(*world) {}, "info", api.ClientsNone, "All members are up. No service is running."},
 		{200, (*world).nodeDies, "warn", api.ClientsServed, "a is unreachable. All 200 services are serving clients."},
 		{1, func(w *world) { w.lose("a") }, "crit", api.ClientsDown, "a is unreachable. s1 is down."},
@@ -33,14 +33,17 @@ func TestTheHeadlineNamesTheCauseAndSaysWhetherClientsAreServed(t *testing.T) {
 		{1, func(w *world) { w.status.Source = api.SourceLastKnown }, "unknown", api.ClientsUnknown, "The daemon on b is not responding. Whether clients are served is unknown."},
 		{3, first(func(v *api.Service) { v.State = api.StateStarting }), "warn", api.ClientsPartial, "s1 is starting. s1 is not serving clients yet. 2 services are serving clients."},
 		{1, first(func(v *api.Service) { v.State, v.Protection = api.StateHeld, api.Down }), "crit", api.ClientsDown, "s1 reached the failover limit. s1 is down."},
-		{3, first(func(v *api.Service) { v.State = api.StateStopped }), "info", api.ClientsServed, "s1 is stopped. All 2 enabled services are serving clients."},
+		{3, first(func(v *api.Service) { v.State = api.StateStopped }), "info", api.ClientsServed, "s1 is stopped. Both enabled services are serving clients."},
 		{1, first(func(v *api.Service) {
 			v.LastMove = &api.LastMove{Kind: "switchover", From: "b", To: "a", At: api.At(start)}
 		}), "info", api.ClientsServed, "Planned switchover of s1 from b to a. s1 is serving clients."},
 		{1, first(func(v *api.Service) {
 			v.Protection, v.ProtectionReasons = api.Degraded, []string{api.ReasonStandbyBehind}
 		}), "warn", api.ClientsServed, "A replica of s1 is not in sync. s1 is serving clients."},
-		{1, func(w *world) { w.move(&w.status.Services[0], ServiceFailed, "b", time.Second) }, "warn", api.ClientsServed, "s1 failed on a. s1 is serving clients."},
+		{1, func(w *world) {
+			w.move(&w.status.Services[0], ServiceFailed, "b", time.Second)
+			w.status.Services[0].Protection = api.Protected
+		}, "warn", api.ClientsServed, "s1 failed on a. s1 is serving clients."},
 		{1, func(w *world) {
 			w.status.Alarms = []api.Alarm{{Code: "volume", Severity: "crit", Object: "s1", Member: "b"}}
 		}, "crit", api.ClientsServed, "The alarm volume is active for s1 (reported by b). s1 is serving clients."},
@@ -69,4 +72,85 @@ func TestOnlyTheFailoversOfThisFaultAreCounted(t *testing.T) {
 	w.lose("a")
 	w.pass(2 * time.Second)
 	equal(t, "detail of the second fault", Headline(&w.status).Detail, "3 services would not survive another node failure.")
+}
+
+func TestAnEndedIncidentNeverOutranksAPresentRisk(t *testing.T) {
+	degrade := func(reason string) func(*api.Status) {
+		return func(s *api.Status) {
+			s.Services[0].Protection, s.Services[0].ProtectionReasons = api.Degraded, []string{reason}
+		}
+	}
+	raise := func(code, severity string) func(*api.Status) {
+		return func(s *api.Status) {
+			s.Alarms = append(s.Alarms, api.Alarm{Code: code, Severity: severity, Object: "s1"})
+		}
+	}
+	for want, change := range map[string]func(*api.Status){
+		"s1 failed on a.":                              raise("failed-over", "warn"),
+		"The alarm volume is active for s1.":           raise("volume", "crit"),
+		"The alarm from-the-future is active for s1.":  raise("from-the-future", "warn"),
+		"No standby is ready to take over s1.":         degrade(api.ReasonNoStandby),
+		"s1 is degraded (from-the-future).":            degrade("from-the-future"),
+		"The protection of s1 is unknown.":             func(s *api.Status) { s.Services[0].Protection = api.ProtectionUnknown },
+		"s1 is starting.":                              func(s *api.Status) { s.Services[0].State = api.StateStarting },
+		"The cluster has too few voters to fail over.": func(s *api.Status) { s.Cluster.Votes.Total = 1 },
+		"The alarm volume is active for s1. a is unreachable.": func(s *api.Status) {
+			raise("volume", "crit")(s)
+			s.Members[0].State = api.MemberSilent
+		},
+		"A replica of s1 is not in sync.": func(s *api.Status) { // the pause of another service does not explain that
+			degrade(api.ReasonStandbyBehind)(s)
+			s.Services[1].Protection, s.Services[1].PausedUntil = api.Degraded, s.At
+		},
+	} {
+		w := newWorld(t, "b", 2)
+		w.move(&w.status.Services[0], ServiceFailed, "b", time.Second)
+		w.status.Services[0].Protection = api.Protected
+		w.runs["w"]++
+		w.pass(time.Minute)
+		change(&w.status)
+		equal(t, "title", Headline(&w.status).Title, want)
+	}
+}
+
+func TestAServiceThatIsChangingNodesIsNotFixedByAnAcknowledgment(t *testing.T) {
+	w := newWorld(t, "b", 1)
+	w.move(&w.status.Services[0], ServiceFailed, "b", 0)
+	w.status.Services[0].State = api.StateStarting
+	w.pass(2 * time.Second)
+	equal(t, "action", Headline(&w.status).Action, explainService("s1"))
+}
+
+func TestTheLastActiveNodeIsNotBlamedWithoutEvidence(t *testing.T) {
+	for state, want := range map[string]string{api.StateFailed: "No node could run s1.", api.StateMoving: "s1 was down during a move."} {
+		w := newWorld(t, "b", 1)
+		v := &w.status.Services[0]
+		v.State, v.Protection, v.Active = state, api.Down, ""
+		w.pass(10 * time.Second)
+		*v = api.Service{Name: "s1", State: api.StateAway, Site: "paris", Protection: api.Down}
+		w.pass(2 * time.Minute)
+		equal(t, "title", w.only().Title, want)
+	}
+}
+
+func TestAnUnknownLossIsNotHiddenByAKnownOne(t *testing.T) {
+	for lost, want := range map[string]string{"": "unknown", "unknown, because it is external": "unknown, because it is external"} {
+		w := newWorld(t, "b", 1)
+		w.move(&w.status.Services[0], ServiceFailed, "b", 0)
+		w.Moved(Move{Service: "s1", From: "b", To: "a", Reason: ServiceFailed, Zero: w.now, Lost: lost}, w.now)
+		equal(t, "lost", w.only().Lost, "Data lost: no acknowledged writes; later, "+want+".")
+	}
+}
+
+func TestAFailoverAfterARelapseDoesNotCountTheFirstOutageTwice(t *testing.T) {
+	w := newWorld(t, "b", 1)
+	v, zero := &w.status.Services[0], w.now
+	v.State, v.Protection = api.StateFailed, api.Down
+	w.pass(20 * time.Second)
+	v.State, v.Protection = api.StateActive, api.Protected
+	w.pass(4 * time.Second)
+	w.Moved(Move{Service: "s1", From: "a", To: "b", Reason: ServiceFailed, Decision: "D-1", Zero: zero}, w.now)
+	if got := w.only().LongestOutageMs.D(); got > w.now.Sub(zero) {
+		t.Errorf("an outage of %v within %v", got, w.now.Sub(zero))
+	}
 }

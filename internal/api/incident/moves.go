@@ -47,24 +47,33 @@ func (t *Tracker) Moved(m Move, now time.Time) {
 		}
 	}
 	if m.Reason == ServiceFailed {
+		r.blame(m.From)
 		r.noteFailure(m.Service, m.From, since)
 	}
 	o := t.affect(r, m.Service, m.From, since, now)
-	if o.Decision == "" && m.Zero.Sub(o.Since) < time.Second { // the decision knows better than a sample
+	if o.Decision == "" && o.Relapses == 0 && m.Zero.Sub(o.Since) < time.Second { // the decision knows better than a sample
 		o.Began, o.Since = m.Zero, m.Zero
 	}
 	o.To, o.Epoch, o.Clients, o.Zero = m.To, m.Epoch, api.ClientsDown, m.Zero
 	delete(t.readiness, o.Decision)
 	if r.Cause != api.CauseSite || m.Reason != Planned { // the start after a site failover knows nothing of the loss
 		o.Decision, o.Note = m.Decision, clip(m.Sentence)
-		if len(o.Lost) < maxLostKept {
-			o.Lost = addOnce(o.Lost, m.Lost)
-		}
+		o.addLoss(m)
 	}
 	t.readiness[m.Decision] = o
 	if m.Reason != Planned {
 		k.moved, r.LastMove, r.AtStart = r, now, r.AtStart && r.Cause != api.CauseService
 		t.confirm(r, now)
+	}
+}
+
+// addLoss never lets the result of one move stand for that of another.
+func (o *outage) addLoss(m Move) {
+	if m.Lost == "" && m.Reason != Planned {
+		m.Lost = "unknown"
+	}
+	if o.Lost = addOnce(o.Lost, m.Lost); len(o.Lost) > maxLostKept {
+		o.Lost = append(o.Lost[:maxLostKept], "unknown, because the incident does not record further moves")
 	}
 }
 

@@ -29,7 +29,13 @@ type record struct {
 	Timeline []api.IncidentEntry `json:",omitempty"`
 	Digest   *api.Incident       `json:",omitempty"` // replaces Services once they have been dropped to save space
 
+	Operations []Operation `json:",omitempty"` // the last ones before it, and those during it
+
 	byService map[string]*outage
+
+	// As of the latest status.
+	specVersion uint64
+	replaceable bool // member replace would be accepted for Object
 }
 
 type lifetime struct {
@@ -46,6 +52,7 @@ type evidence struct {
 	Restarted   bool `json:",omitempty"` // the member's daemon was restarted
 	Removed     bool `json:",omitempty"` // the member did not return, but was removed from the cluster
 	Overloaded  bool `json:",omitempty"` // the node handed over its services because it was too slow
+	Slow        bool `json:",omitempty"` // its services took too long to start or move, but were not seen to fail
 	Interrupted bool `json:",omitempty"` // this daemon was restarted meanwhile, so it does not know the duration
 }
 
@@ -78,6 +85,7 @@ type outage struct {
 	Began, Since time.Time
 	Until        time.Time     `json:",omitzero"`
 	Earlier      time.Duration `json:",omitempty"` // the sum of the previous times
+	Recorded     time.Duration `json:",omitempty"` // all of its downtime according to the availability history; 0: unknown
 	Zero         time.Time     `json:",omitzero"`  // what the times of Decision count from
 	Measured     bool          `json:",omitempty"` // Since and Until both come from Decision
 	Estimated    bool          `json:",omitempty"` // Earlier includes an estimate
@@ -107,7 +115,7 @@ func (o *outage) recovery() string {
 func (o *outage) reopen(since time.Time) {
 	since = slices.MaxFunc([]time.Time{since, o.Since, o.Until}, time.Time.Compare)
 	o.Relapses++
-	o.Brief = false
+	o.Brief, o.Recorded = false, 0
 	o.Earlier += max(0, o.Until.Sub(o.Since))
 	o.Estimated = o.Estimated || !o.Measured
 	o.Since, o.Until, o.Zero, o.Measured, o.Clients = since, time.Time{}, time.Time{}, false, api.ClientsDown
@@ -118,6 +126,9 @@ func (o *outage) view(now time.Time) api.IncidentService {
 		Lost: strings.Join(o.Lost, "; later, "), Note: o.Note}
 	if !o.Unknown && o.Clients != api.ClientsUnknown {
 		out.OutageMs, out.Measured = api.Ms(o.Earlier+max(0, cmp.Or(o.Until, now).Sub(o.Since))), o.Measured && !o.Estimated
+		if o.Recorded > 0 && (!out.Measured || o.Relapses > 0) { // the history takes the length of a single move from its decision too
+			out.OutageMs, out.Measured = api.Ms(o.Recorded), false
+		}
 	}
 	return out
 }
@@ -146,6 +157,13 @@ const maxTimeline = 50
 
 func (r *record) note(at time.Time, text string) {
 	r.Timeline = append(r.Timeline[:min(len(r.Timeline), maxTimeline-1)], api.IncidentEntry{At: api.At(at), Text: text})
+}
+
+// blame takes evidence that a service of the incident has failed on a node, which may be "".
+func (r *record) blame(node string) {
+	if r.Cause == api.CauseService && node != "" && (r.Slow || r.Object == "") {
+		r.Object, r.Slow = node, false
+	}
 }
 
 // noteFailure records a further failure of a service that is already part of the incident. Call it before the outage is reopened.
@@ -187,8 +205,13 @@ func (r *record) object() string {
 func (r *record) presentTitle() string {
 	switch r.Cause {
 	case api.CauseService:
-		if r.Object == "" {
-			return "No node could run " + services(r.names(nil)) + "."
+		switch names := r.names(nil); {
+		case r.Slow && r.Object == "":
+			return services(names) + agree(names, " was", " were") + " down during a move."
+		case r.Slow:
+			return services(names) + agree(names, " was", " were") + " not ready on " + r.Object + "."
+		case r.Object == "":
+			return "No node could run " + services(names) + "."
 		}
 		return services(r.names(nil)) + " failed on " + r.Object + "."
 	case api.CauseQuorum:
@@ -310,6 +333,9 @@ func (r *record) summarize(in *api.Incident) {
 		in.LongestOutageMs = longest.OutageMs
 	}
 	text := []string{r.Handover, failedOver(moved, targets)}
+	if r.Cause == api.CauseService && r.LastMove.IsZero() && len(moved) > 0 { // all moves were planned
+		text[1] = services(moved) + " moved to " + list(targets, "and") + "."
+	}
 	if len(down) > 0 {
 		text = append(text, services(down)+agree(down, " is", " are")+" still down.")
 	}
@@ -317,7 +343,7 @@ func (r *record) summarize(in *api.Incident) {
 		text = append(text, services(unknown)+" may be down.")
 	}
 	counted := "."
-	if r.Cause == api.CauseService { // clients may have been affected earlier, for example while a check was timing out
+	if r.Cause == api.CauseService && !r.Slow { // clients may have been affected earlier, for example while a check was timing out
 		counted = " after the failure was detected."
 	}
 	switch {
@@ -336,14 +362,14 @@ func (r *record) summarize(in *api.Incident) {
 	default:
 		text = append(text, "The longest of "+fmt.Sprint(len(recovered))+" outages lasted "+Outage(*longest)+counted)
 	}
-	in.Summary = sentences(text...)
+	in.Summary = sentences(append(text, r.suspectSentence())...)
 	if len(losses) > 1 {
 		for i, lost := range losses {
 			losses[i] = strings.TrimSuffix(lost, ".") + " (" + services(lostBy[lost]) + ")"
 		}
 	}
 	if len(losses) > maxNames {
-		losses = []string{"it differs between the services"}
+		losses = []string{"see the result for each service"}
 	}
 	if len(losses) > 0 {
 		in.Lost = "Data lost: " + period(strings.Join(losses, "; "))
@@ -372,6 +398,9 @@ func (r *record) milestones() (out []api.IncidentEntry) {
 		add(r.Began, r.Digest.Title)
 	} else {
 		add(r.Began, r.presentTitle())
+	}
+	for _, op := range r.Operations {
+		add(op.At, period(op.Text))
 	}
 	back := slices.DeleteFunc(slices.Clone(r.Services), func(o *outage) bool { return o.Clients != api.ClientsServed })
 	slices.SortStableFunc(back, func(a, b *outage) int { return a.Until.Compare(b.Until) })
@@ -404,7 +433,7 @@ func (r *record) actions() (out []string) {
 	persists := r.Cleared.IsZero()
 	switch {
 	case r.Cause == api.CauseService && len(r.Services) > 0:
-		out = append(out, explainService(r.Services[0].Name))
+		out = append(addOnce(out, instruction(strings.TrimSuffix(r.revertRemedy(), "; "))), explainService(r.Services[0].Name))
 	case r.Cause == api.CauseService:
 	case r.Cause == api.CauseQuorum && persists:
 		return []string{restoreQuorum(r.Missing)}
@@ -420,14 +449,17 @@ func (r *record) actions() (out []string) {
 		out = append(out, "Check the replicas with hanode site status.")
 	case r.Removed:
 	case persists:
-		out = append(out, checkMembers([]string{r.Object}), "If it is permanently lost, run hanode member replace "+r.Object+".")
+		out = append(out, checkMembers([]string{r.Object}))
+		if r.replaceable {
+			out = append(out, "If it is permanently lost, run hanode member replace "+r.Object+".")
+		}
 	default:
 		out = append(out, "Look for the cause in the system log of "+r.Object+".")
 	}
 	var codes []string
 	for i := range r.alarms {
 		if a := &r.alarms[i]; a.urgent() && !a.namesCause() && !slices.Contains(codes, a.Code) && a.Code != alarm.MoreAlarms.Code {
-			codes, out = append(codes, a.Code), addOnce(out, instruction(a.Remedy))
+			codes, out = append(codes, a.Code), addOnce(out, instruction(strings.TrimPrefix(a.Remedy, r.revertRemedy())))
 		}
 	}
 	if moved := r.names(func(o *outage) bool { return o.To != "" && o.To != o.From }); len(moved) > 0 && !r.active() && !r.Removed && r.Cause != api.CauseSite {

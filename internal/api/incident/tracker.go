@@ -32,17 +32,20 @@ const (
 
 // Tracker records the incidents that one node observes. It is not safe for concurrent use.
 type Tracker struct {
+	History History // optional; without it, outages are estimated from the statuses
+
 	self    string
 	records []*record // in the sequence in which they were opened
 	changed bool      // since the last Save
 
-	observed  time.Time
-	hadQuorum bool
-	reachable []string // the nodes that are up and run this version, or none without a quorum
-	runs      map[string]uint64
-	services  map[string]*known
-	readiness map[string]*outage // by decision, until it reports that the service is ready
-	attached  map[Key]*record
+	observed   time.Time
+	hadQuorum  bool
+	reachable  []string // the nodes that are up and run this version, or none without a quorum
+	runs       map[string]uint64
+	services   map[string]*known
+	readiness  map[string]*outage // by decision, until it reports that the service is ready
+	attached   map[Key]*record
+	operations []Operation // the recent ones
 	journal
 }
 
@@ -156,6 +159,13 @@ func (t *Tracker) Observe(s *api.Status, runs map[string]uint64) {
 	if s.Cluster.NotAdmitted == "" {
 		t.observeServices(s)
 	}
+	t.measureOutages(s.At.Time)
+	for _, r := range t.records {
+		if r.active() {
+			t.noteOperations(r)
+			r.specVersion, r.replaceable = s.Cluster.SpecVersion, s.Cluster.Quorum && (r.Cause != api.CauseNode || !hasServices(s, r.Object))
+		}
+	}
 	t.observed = s.At.Time
 	t.advance(s.At.Time)
 }
@@ -173,6 +183,9 @@ func (t *Tracker) rewind(by time.Duration) {
 		shift(&r.Began, &r.Opened, &r.Cleared, &r.Ended, &r.AckedAt, &r.Escalated, &r.LastMove, &r.progress)
 		for _, o := range r.Services {
 			shift(&o.Began, &o.Since, &o.Until, &o.Zero)
+		}
+		for i := range r.Operations {
+			shift(&r.Operations[i].At)
 		}
 		for i := range r.Timeline {
 			shift(&r.Timeline[i].At.Time)
@@ -219,6 +232,9 @@ func (t *Tracker) observeCauses(s *api.Status) {
 		if s.Cluster.Quorum && m.Role == "node" && m.State == api.MemberUp && self != nil && m.Version == self.Version { // an older one announces no incidents
 			t.reachable = append(t.reachable, m.Name)
 		}
+		if inMaintenance(s, m) && t.persisting(api.CauseNode, m.Name) == nil { // draining a failed node does not end its incident
+			continue
+		}
 		if isUnreachable(m) && m.Version != "" { // without a version, it has never started
 			see(memberCause(m), m.Name, now.Add(-max(0, m.HeardMs.D())), m.HeardMs < 0)
 		}
@@ -264,6 +280,9 @@ func (t *Tracker) observeRestarts(s *api.Status, runs map[string]uint64) {
 			continue
 		}
 		r := t.recent(memberCause(m), m.Name, now, sameFault)
+		if r == nil && inMaintenance(s, m) {
+			continue
+		}
 		if q := t.recent(api.CauseQuorum, t.self, now, sameFault); r == nil && q != nil {
 			q.note(now, m.Name+" has restarted.")
 			continue
@@ -295,6 +314,10 @@ func (t *Tracker) observeServices(s *api.Status) {
 		}
 		if clients != api.ClientsDown {
 			k.unserved = time.Time{}
+		} else if !v.UnservedSince.IsZero() {
+			if k.unserved = v.UnservedSince.Time; o != nil && o.Until.After(k.unserved) { // the earlier part has been counted
+				k.unserved = o.Until
+			}
 		} else if k.unserved.IsZero() {
 			k.unserved = now.Add(-min(now.Sub(t.observed), downAfter) / 2) // between this sample and the previous one
 		}
@@ -309,6 +332,9 @@ func (t *Tracker) observeServices(s *api.Status) {
 		case o.isOpen():
 			if o.Clients = clients; v.Note != "" && !InTransit(v) && k.latest.Cause != api.CauseSite {
 				o.Note = clip(v.Note)
+			}
+			if v.State == api.StateFailed {
+				k.latest.blame(v.Active)
 			}
 		case !fine:
 			t.attribute(s, v, k, clients)
@@ -360,10 +386,11 @@ func (t *Tracker) attribute(s *api.Status, v *api.Service, k *known, clients api
 	case r != nil:
 	case v.State == api.StateAway || clients != api.ClientsDown: // the site that owns it records its failures
 		return
-	case v.State == api.StateHeld || !k.downSince.IsZero() && now.Sub(k.downSince) >= downAfter:
-		since = cmp.Or(k.downSince, now)
-		r = t.serviceIncident(v.Name, node, since, now)
-		r.noteFailure(v.Name, node, since)
+	case v.State == api.StateHeld || Overdue(v) || !k.downSince.IsZero() && now.Sub(k.downSince) >= downAfter:
+		since = cmp.Or(k.unserved, now)
+		r = t.serviceIncident(v.Name, failedOn(s, v), since, now)
+		r.noteFailure(v.Name, failedOn(s, v), since)
+		r.Slow = (r.Slow || len(r.Services) == 0) && (Overdue(v) || v.State == api.StateMoving)
 		r.AtStart = !r.Confirmed && (v.Epoch == 0 || InTransit(v))
 	default:
 		return

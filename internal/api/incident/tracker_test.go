@@ -210,6 +210,7 @@ func TestAFailureOnAnotherNodeAfterARecoveryIsANewIncident(t *testing.T) {
 		w.move(&w.status.Services[0], ServiceFailed, to, 100*time.Millisecond)
 		w.pass(40 * time.Second)
 	}
+	w.status.Services[0].Protection = api.Protected
 	all := w.all()
 	equal(t, "incidents", len(Merge(all, nil)), 2)
 	equal(t, "headline", Headline(&w.status).Line(), "s1 failed on b. s1 is serving clients.")

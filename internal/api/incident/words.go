@@ -90,7 +90,7 @@ func compareSeverity(a, b string) int {
 // The headline and the incidents use the same instructions.
 
 func checkMembers(names []string) string {
-	return "Check power and network on " + list(names, "and") + "."
+	return "Check power and network on " + list(names, "and") + ". If " + agree(names, "it is", "they are") + " up, check the daemon's log and state disk there."
 }
 
 func checkSite(name string) string {

@@ -34,6 +34,20 @@ func (h *History) Availability(_ context.Context, q api.AvailabilityQuery) (*api
 	return out, nil
 }
 
+// DownSince returns when the current outage of a service began. It is zero if the service is not known to be down.
+func (h *History) DownSince(service string) time.Time {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return api.Stamp(h.tracker.DownSince(service, time.Now().UnixMilli())).Time
+}
+
+// Downtime returns for how long a service was down between two times, or 0 if that is unknown.
+func (h *History) Downtime(service string, from, until time.Time) time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return millis(h.tracker.Downtime(service, from.UnixMilli(), until.UnixMilli())).D()
+}
+
 // serviceNames lists the services of the cluster in alphabetical order. A daemon that was started without a quorum
 // may not know the cluster's state, and lists the services of its history.
 func (h *History) serviceNames() []string {

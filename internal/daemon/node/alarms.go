@@ -13,6 +13,7 @@ import (
 	"github.com/hanode/hanode/failover/notify"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/api/incident"
 	"github.com/hanode/hanode/internal/daemon/status"
 	"github.com/hanode/hanode/netid/vip"
 )
@@ -23,6 +24,9 @@ func (n *Node) raise(k *alarm.Kind, object string, words ...any) {
 }
 
 func (n *Node) raiseAlarm(a alarm.Alarm) {
+	if expected := n.expected.Load(); expected != nil && slices.Contains(*expected, incident.Key{Code: a.Code, Object: a.Object}) {
+		a.Severity = alarm.Info
+	}
 	if n.alerts.Raise(notify.Alarm{Alarm: a, Since: time.Now()}) {
 		n.log.Warn(a.Text, "alarm", a.Code, "object", a.Object, "do", a.Remedy)
 	}
@@ -198,7 +202,14 @@ func (n *Node) watchMembers() {
 	}
 	look := n.look()
 	for _, name := range nodes {
-		look.raise(alarm.NodeSilent, name)
+		switch m := c.State().MemberByName(name); {
+		case !quorum || status.HoldsAny(c, m.No):
+			look.raise(alarm.NodeNotReplaceable, name)
+		case m.Drained:
+			look.raise(alarm.DrainedNodeOffline.At(alarm.Info), name)
+		default:
+			look.raise(alarm.NodeSilent, name)
+		}
 	}
 	for _, name := range witnesses {
 		switch {

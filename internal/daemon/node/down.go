@@ -26,6 +26,7 @@ const downLasts = 3 * time.Second
 func (n *Node) watchServices(ctx context.Context, st *api.Status) {
 	self := n.dir.Identity.Name
 	look := n.look()
+	n.expected.Store(new(incident.ExpectedAlarms(st)))
 	for i := range st.Services {
 		sv := &st.Services[i]
 		s := n.byName(sv.Name)
@@ -44,7 +45,8 @@ func (n *Node) watchServices(ctx context.Context, st *api.Status) {
 		if cut != "" {
 			look.raise(alarm.Unreachable, sv.Name, self, cut)
 		}
-		if n.downFor(sv, self, incident.AwaitsItsTurn(st, sv)) >= downLasts && cut == "" {
+		failed := n.downFor(sv, self, incident.AwaitsItsTurn(st, sv)) >= downLasts
+		if (failed || incident.Overdue(sv) && sv.Active == self) && cut == "" {
 			n.callDown(ctx, sv, incident.ClientsOf(st, sv), look)
 		}
 		if sv.Active == self && cut == "" && incident.ClientsOf(st, sv) == api.ClientsDown { // another attempt to start does not end an outage
@@ -81,10 +83,11 @@ func (n *Node) isOver(a notify.Standing, st *api.Status) bool {
 
 // callDown raises the alarm that a service is down.
 func (n *Node) callDown(ctx context.Context, sv *api.Service, clients api.Clients, look look) {
-	if !n.alerts.Stands(alarm.Down.Code, sv.Name) && sv.Outlook != api.OutlookFailsEverywhere { // the log has its moves
+	if !incident.Overdue(sv) && sv.Outlook != api.OutlookFailsEverywhere { // the log has its moves
 		n.recordDown(ctx, sv)
 	}
 	text, remedy := downAlarm(sv, clients, n.lookAtService(sv.Name))
+	n.incidents.With(func(t *incident.Tracker) { remedy = t.RevertRemedy(sv.Name) + remedy })
 	look.raise(alarm.Down, sv.Name, text, remedy)
 }
 
@@ -95,7 +98,7 @@ const toldAgain = 10 * time.Minute
 func (n *Node) recordDown(ctx context.Context, sv *api.Service) {
 	n.mu.Lock()
 	last, told := n.downTold[sv.Name]
-	due := sv.Active != "" && (!told || n.m.Now().Sub(last) >= toldAgain)
+	due := sv.Active != "" && (!told || last < n.down[sv.Name] && n.m.Now().Sub(last) >= toldAgain)
 	if due {
 		n.downTold[sv.Name] = n.m.Now()
 	}
@@ -138,7 +141,7 @@ func (n *Node) unmadeWhy(no cluster.ServiceNo) string {
 func (n *Node) downFor(sv *api.Service, self string, awaitsItsTurn bool) time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if sv.Protection != api.Down || awaitsItsTurn || sv.Active != "" && sv.Active != self && sv.Outlook != api.OutlookFailsEverywhere {
+	if sv.Protection != api.Down || awaitsItsTurn || incident.Overdue(sv) || sv.Active != "" && sv.Active != self && sv.Outlook != api.OutlookFailsEverywhere {
 		delete(n.down, sv.Name)
 		return 0
 	}
@@ -176,6 +179,10 @@ func downText(sv *api.Service, clients api.Clients, awaits string) (text, remedy
 	if sv.Outlook == api.OutlookFailsEverywhere {
 		return sv.Name + " is down: " + why, fmt.Sprintf("hanode explain %[1]s; after fixing the cause, run hanode service clear %[1]s", sv.Name)
 	}
+	if incident.Overdue(sv) {
+		return fmt.Sprintf("%s is down. It has not been ready since %s: %s", sv.Name, sv.UnservedSince.Format("15:04:05 MST"), why),
+			fmt.Sprintf("hanode check list %[1]s; hanode service logs %[1]s", sv.Name)
+	}
 	down, waits := sv.Name+" is down", ""
 	if clients == api.ClientsUnknown {
 		down = sv.Name + " may be down"
@@ -193,6 +200,9 @@ func downText(sv *api.Service, clients api.Clients, awaits string) (text, remedy
 		return fmt.Sprintf("%s%s. No reachable node is serving it: %s", down, waits, why), cmp.Or(awaits, "hanode explain "+sv.Name)
 	}
 	text = fmt.Sprintf("%s is down%s. It is not running on %s: %s", sv.Name, waits, sv.Active, why)
+	if len(sv.Processes) > 0 && !slices.ContainsFunc(sv.Processes, func(p api.Process) bool { return p.State != "running" }) {
+		text = fmt.Sprintf("%s is down%s. It is running on %s, but is unhealthy: %s", sv.Name, waits, sv.Active, why)
+	}
 	repair := fmt.Sprintf("check its output with hanode service logs %[1]s; after fixing the cause, run hanode service restart %[1]s", sv.Name)
 	if awaits != "" {
 		return text, fmt.Sprintf("to fail over to another node, run %s; to keep it on this node, %s", awaits, repair)

@@ -11,6 +11,7 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/api/incident"
 	"github.com/hanode/hanode/internal/daemon/data"
 	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/netid/conns"
@@ -42,6 +43,9 @@ type roster struct {
 	unmade   map[cluster.ServiceNo]error   // why services of the spec cannot be made here
 	down     map[string]cluster.Instant    // since when services have been without an active, as this node sees it
 	downTold map[string]cluster.Instant    // when the log was told last
+
+	expected atomic.Pointer[[]incident.Key] // the alarms that a drain explains, which are only informational
+	sent     sentAlerts
 }
 
 func newRoster() roster {

@@ -14,8 +14,9 @@ import (
 )
 
 func (n *Node) openIncidents() *status.Incidents {
+	n.loadSentAlerts()
 	return status.OpenIncidents(status.IncidentsConfig{Dir: n.dir.Path, Self: n.dir.Identity.Name, Log: n.log, Alarms: n.standing, Clear: n.end,
-		Acks: func() []incident.Ack { return status.AcksOf(n.m.Snapshot().State()) }})
+		State: func() *state.State { return n.m.Snapshot().State() }, History: func() incident.History { return n.operator.History }})
 }
 
 // noteDecision passes the moves of services to the incidents, and then the time until each was ready. It runs on the loop.
@@ -74,6 +75,7 @@ func (n *Node) foldAlarms() {
 		}
 	}
 	n.alerts.Fold(notifyKeys(seen), folds)
+	n.keepSentAlerts()
 }
 
 func notifyKeys(keys []incident.Key) []notify.Key {

@@ -28,8 +28,9 @@ type IncidentsConfig struct {
 	Dir, Self string
 	Log       *slog.Logger
 	Alarms    func() []notify.Standing
-	Acks      func() []incident.Ack
+	State     func() *state.State
 	Clear     func(code, object string)
+	History   func() incident.History // optional
 }
 
 // AcksOf returns the acknowledgments in the log.
@@ -48,8 +49,9 @@ type Incidents struct {
 	queueMu sync.Mutex // the loop takes only this lock, which is never held for long
 	queue   []func(*incident.Tracker)
 
-	mu      sync.Mutex
-	tracker *incident.Tracker
+	mu        sync.Mutex
+	tracker   *incident.Tracker
+	lastEvent uint64 // the tracker has the operations up to this event
 
 	saving sync.Mutex
 }
@@ -128,8 +130,16 @@ func (in *Incidents) assign(acks []incident.Ack) (alarms []incident.Alarm) {
 
 // Describe observes a status, and adds this node's incidents to it and to this node's alarms.
 func (in *Incidents) Describe(st *api.Status, runs map[string]uint64) {
-	acks := in.cfg.Acks()
+	log := in.cfg.State()
+	acks := AcksOf(log)
+	addPins(st, log)
 	in.With(func(t *incident.Tracker) {
+		if in.cfg.History != nil {
+			t.History = in.cfg.History()
+		}
+		t.Operated(operationsAfter(log, in.lastEvent, st.At.Time), st.At.Time)
+		in.lastEvent = max(in.lastEvent, log.LastEvent)
+		t.MarkOutages(st)
 		t.Observe(st, runs)
 		active := map[incident.Key]bool{}
 		for _, a := range in.assign(acks) {
@@ -152,7 +162,7 @@ func (in *Incidents) Describe(st *api.Status, runs map[string]uint64) {
 
 // Review turns the changes of the alarms into events. It returns the active alarms, and how they are to be sent.
 func (in *Incidents) Review() (seen []incident.Key, notices []incident.Notice) {
-	acks := in.cfg.Acks()
+	acks := AcksOf(in.cfg.State())
 	in.With(func(t *incident.Tracker) {
 		alarms := in.assign(acks)
 		for _, a := range alarms {

@@ -20,7 +20,7 @@ import (
 
 func (r *rig) openIncidents(dir string) *Incidents {
 	r.reporter.IncidentLog = OpenIncidents(IncidentsConfig{Dir: dir, Self: "a", Log: slog.New(slog.DiscardHandler),
-		Alarms: r.reporter.ActiveAlarms, Acks: func() []incident.Ack { return AcksOf(r.State()) },
+		Alarms: r.reporter.ActiveAlarms, State: r.State,
 		Clear: func(code, _ string) {
 			r.alarms = slices.DeleteFunc(r.alarms, func(a notify.Standing) bool { return a.Code == code })
 		}})

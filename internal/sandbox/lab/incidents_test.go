@@ -92,7 +92,7 @@ func openIncidentLab(t *testing.T, n int) *incidentLab {
 	needsTmux(t)
 	p := openCluster(t, 30*time.Minute, func(p *product) {
 		p.profile, p.bed.every = "wan", 100*time.Millisecond
-		p.more = "alert \"page\" {\n  exec = [\"/bin/sh\", \"-c\", \"cat >> /run/pages\"]\n}\n"
+		p.more = "alert \"page\" {\n  exec = [\"/bin/sh\", \"-c\", \"cat >> /run/pages\"]\n  combine = true\n}\n"
 		for i := range n - 1 {
 			p.more += fmt.Sprintf("service %q {\n  nodes = [%q, %q]\n  process \"p\" {\n    start = [\"/bin/sleep\", \"infinity\"]\n    ready = \"started\"\n  }\n}\n",
 				scaleName(i), nodeA, nodeB)
@@ -157,6 +157,7 @@ func (l *incidentLab) reset() {
 func (l *incidentLab) expect(host, want string) {
 	l.Helper()
 	firstLineCheck{l.browser, filepath.Join(l.dataDir(host), "hanode.sock"), func() string {
+		l.ackMachineAlarms(host)
 		out, _ := l.command(l.ctx, host, "status")
 		return string(out)
 	}}.expect(l.T, want)
@@ -187,7 +188,7 @@ func (l *incidentLab) run(t *testing.T, name string, test func()) {
 func TestIncidentsOfTheDemo(t *testing.T) {
 	causes := map[string]string{
 		"app-killed": `echo failed on a\.`, "nodes-cut": `a and b cannot reach each other\.`, "witness-dead": `Witness w is unreachable\.`,
-		"switchover": `Planned switchover of echo from a to b\.`, "node-back": `b restarted and has rejoined the cluster\.`,
+		"switchover": `Planned switchover of echo from a to b(, \d+ min ago)?\.`, "node-back": `b restarted and has rejoined the cluster\.`,
 	}
 	forEachSize(t, func(t *testing.T, n int) {
 		l := openIncidentLab(t, n)

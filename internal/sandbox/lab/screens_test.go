@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/sandbox/lab/probe"
 )
 
@@ -129,6 +130,7 @@ func (p *play) screens(f Fault) (shown string, facts []byte) {
 	if f.Name == "nodes-cut" {
 		p.until("the incident", 30*time.Second, func() bool { return p.fullStatus(on).Headline.Incident != "" })
 	}
+	p.ackMachineAlarms(on)
 	shown = withoutMachine(p.typed(on, "status")) + "\n" + p.typed(on, "explain", serviceName)
 	p.agrees(on, f, shown)
 	if *updateScreens {
@@ -166,6 +168,20 @@ func (s status) silent(name string) bool {
 // ofMachine are alarms about the machine that runs the lab, and about what an earlier fault has done to a daemon.
 var ofMachine = []string{"profile-not-kept", "slow-log", "disk-space", "clock", "late", "unwell"}
 
+// ackMachineAlarms keeps these alarms out of the headline.
+func (p *play) ackMachineAlarms(host string) {
+	var st api.Status
+	out, _ := p.command(p.ctx, host, "status", "--json") // it exits with 4 without a quorum
+	if json.Unmarshal(out, &st) != nil || !st.Cluster.Quorum {
+		return
+	}
+	for _, a := range st.Alarms {
+		if a.AckedBy == "" && slices.Contains(ofMachine, a.Code) {
+			_, _ = p.command(p.ctx, host, "alarm", "ack", a.Code) // it may have cleared
+		}
+	}
+}
+
 // withoutMachine leaves these alarms out of a screen.
 func withoutMachine(screen string) string {
 	var out []string
@@ -176,7 +192,7 @@ func withoutMachine(screen string) string {
 		} else if l == "" {
 			skip = false
 		}
-		if !skip {
+		if !skip && !strings.HasSuffix(l, "acknowledged (see hanode alarm list)") {
 			out = append(out, l)
 		}
 	}

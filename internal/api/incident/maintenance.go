@@ -1,0 +1,40 @@
+package incident
+
+import (
+	"slices"
+
+	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/internal/api"
+)
+
+func isDrained(m *api.Member) bool {
+	return m != nil && (m.State == api.MemberDrained || m.State == api.MemberDraining || m.Operator != nil && m.Operator.State == api.MemberDrained)
+}
+
+// inMaintenance reports whether a member is drained and no service depends on it, so that it may be off.
+func inMaintenance(s *api.Status, m *api.Member) bool {
+	return isDrained(m) && !hasServices(s, m.Name)
+}
+
+func hasServices(s *api.Status, node string) bool {
+	return slices.ContainsFunc(s.Services, func(v api.Service) bool { return v.State != api.StateStopped && lastActive(s, &v) == node })
+}
+
+// ExpectedAlarms lists the alarms about replicas that would only report the maintenance of a drained node.
+func ExpectedAlarms(s *api.Status) (out []Key) {
+	for i := range s.Services {
+		v := &s.Services[i]
+		drained, othersInSync := false, true
+		for _, node := range v.Nodes {
+			if isDrained(s.Member(node)) {
+				drained, out = true, append(out, Key{alarm.StandbySlow.Code, v.Name + " on " + node})
+			} else if !slices.Contains(v.InSync, node) {
+				othersInSync = false
+			}
+		}
+		if drained && othersInSync {
+			out = append(out, Key{alarm.StandbyBehind.Code, v.Name})
+		}
+	}
+	return out
+}

@@ -1,0 +1,89 @@
+package incident
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
+)
+
+const (
+	// OperationsWithin is how long before an incident an operation still appears in its timeline.
+	OperationsWithin = 10 * time.Minute
+
+	suspectWithin    = 2 * time.Minute // the summary of a failed service names a disruptive operation that is this recent
+	operationsBefore = 5               // an incident keeps this many from before it began
+	operationsKept   = 15              // and this many in all
+)
+
+// Operation is something that an operator did, as the cluster's log records it.
+type Operation struct {
+	ID         uint64 // of its event
+	At         time.Time
+	Text       string
+	Services   []string `json:"-"`          // those that it concerns; none: all of them
+	Disruptive bool     `json:",omitempty"` // it can make a working service fail: a drain, or a change to the service's spec
+	RevertTo   uint64   `json:",omitempty"` // the previous spec version, if returning to it would add or delete no service or volume
+}
+
+// Operated takes new operations, the oldest first.
+func (t *Tracker) Operated(ops []Operation, now time.Time) {
+	t.operations = slices.DeleteFunc(append(t.operations, ops...), func(op Operation) bool { return now.Sub(op.At) > OperationsWithin+startGrace })
+}
+
+// noteOperations adds the operations that concern an active incident to it.
+func (t *Tracker) noteOperations(r *record) {
+	affected := func(service string) bool { return r.outageOf(service) != nil }
+	for _, op := range t.operations {
+		n := len(r.Operations)
+		if n > 0 && op.ID <= r.Operations[n-1].ID || r.Began.Sub(op.At) > OperationsWithin || len(op.Services) > 0 && !slices.ContainsFunc(op.Services, affected) {
+			continue
+		}
+		switch {
+		case n >= operationsBefore && op.At.Before(r.Began):
+			r.Operations = slices.Delete(r.Operations, 0, 1)
+		case n >= operationsKept:
+			r.Operations = slices.Delete(r.Operations, operationsBefore, operationsBefore+1)
+		}
+		r.Operations, t.changed = append(r.Operations, op), t.changed || r.Confirmed
+	}
+}
+
+// suspect returns the disruptive operation that preceded the failure of a service, or nil.
+func (r *record) suspect() *Operation {
+	for i, op := range slices.Backward(r.Operations) {
+		if before := r.Began.Sub(op.At); r.Cause == api.CauseService && op.Disruptive && before > -downAfter && before < suspectWithin {
+			return &r.Operations[i]
+		}
+	}
+	return nil
+}
+
+// suspectSentence states only the sequence of events, because the operation may be unrelated.
+func (r *record) suspectSentence() string {
+	op := r.suspect()
+	if op == nil {
+		return ""
+	}
+	return fmt.Sprintf("The outage began about %s after %s.", human.Duration(max(time.Second, r.Began.Sub(op.At).Round(time.Second))), op.Text)
+}
+
+// revertRemedy is the first step of an alarm's remedy. It is empty if the spec has changed again,
+// because a revert would undo that change too.
+func (r *record) revertRemedy() string {
+	op := r.suspect()
+	if op == nil || op.RevertTo == 0 || op.RevertTo+1 != r.specVersion || !r.active() {
+		return ""
+	}
+	return fmt.Sprintf("if spec version %d is the cause, run hanode spec revert %d; ", op.RevertTo+1, op.RevertTo)
+}
+
+// RevertRemedy returns the beginning of the remedy for a service that is down after a spec change, or "".
+func (t *Tracker) RevertRemedy(service string) string {
+	if k := t.services[service]; k != nil && k.latest.outageOf(service).isOpen() {
+		return k.latest.revertRemedy()
+	}
+	return ""
+}

@@ -1,0 +1,80 @@
+package status
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/api/incident"
+)
+
+// addPins names the node of each service that may be served without a quorum.
+func addPins(st *api.Status, log *state.State) {
+	for i := range log.Services {
+		s := &log.Services[i]
+		if !s.Lock.Sticky || s.Stopped {
+			continue
+		}
+		if v := st.Service(s.Name); v != nil && v.State != api.StateAway {
+			v.PinnedTo = log.MemberName(s.Lock.Holder.Node)
+		}
+	}
+}
+
+// operationsAfter returns the recent actions of operators among the events that follow the given one.
+func operationsAfter(log *state.State, event uint64, now time.Time) (out []incident.Operation) {
+	for _, e := range log.Events {
+		op := incident.Operation{ID: e.ID, At: time.UnixMilli(e.At), Text: e.Text}
+		if e.ID <= event || now.Sub(op.At) > incident.OperationsWithin {
+			continue
+		}
+		switch family, _, _ := strings.Cut(e.Kind, "-"); {
+		case e.Kind == "spec":
+			describeSpecChange(&op, log, e.Object)
+		case slices.Contains([]string{"drained", "undrained", "member-added", "member-removed", "recovered"}, e.Kind):
+			op.Disruptive = e.Kind == "drained"
+		case slices.Contains([]string{"move-requested", "rewind-requested", "avoid", "check-pause", "check-resume"}, e.Kind),
+			family == "service" && e.Kind != "service-hold", family == "volume":
+			op.Services = []string{e.Object}
+		default:
+			continue
+		}
+		out = append(out, op)
+	}
+	return out
+}
+
+// describeSpecChange finds the existing services that a spec version changed.
+func describeSpecChange(op *incident.Operation, log *state.State, version string) {
+	versions := append(slices.Clone(log.Specs), log.Spec)
+	i := slices.IndexFunc(versions, func(v state.SpecVersion) bool { return fmt.Sprint(v.N) == version })
+	if i < 1 {
+		return
+	}
+	before, err := cluster.DecodeSpec(versions[i-1].Compiled)
+	if err != nil {
+		return
+	}
+	after, err := cluster.DecodeSpec(versions[i].Compiled)
+	if err != nil {
+		return
+	}
+	revertible := len(before.Services) == len(after.Services)
+	for j := range after.Services {
+		is := &after.Services[j]
+		was := before.Service(is.Name)
+		revertible = revertible && was != nil && len(was.Volumes) == len(is.Volumes)
+		if was != nil && !reflect.DeepEqual(was, is) {
+			op.Services, op.Disruptive = append(op.Services, is.Name), true
+		}
+	}
+	op.Text = versions[i].Who + " applied spec version " + version
+	if revertible {
+		op.RevertTo = versions[i-1].N
+	}
+}
