@@ -54,7 +54,8 @@ func (c *Core) beat() {
 
 func (c *Core) report(v *service) Report {
 	own := c.ownReport(v)
-	r := Report{Service: v.no, Epoch: own.Epoch, Ready: own.Ready, Unhealthy: own.Unhealthy, Serving: own.Serving, NoTicket: own.NoTicket, FenceDoubt: own.FenceDoubt, Replica: own.Replica}
+	r := Report{Service: v.no, Epoch: own.Epoch, Ready: own.Ready, Unhealthy: own.Unhealthy, Serving: own.Serving, NoTicket: own.NoTicket, FenceDoubt: own.FenceDoubt, Replica: own.Replica,
+		WasReady: own.WasReady}
 	c.durable(v, &r)
 	return r
 }

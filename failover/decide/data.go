@@ -492,6 +492,7 @@ func (c *Core) ownReport(v *service) plan.Report {
 		r.Ready, r.Unhealthy = false, true
 	}
 	c.reportReplica(v, &r)
+	r.WasReady = !r.Ready && c.wasReady(v)
 	return r
 }
 

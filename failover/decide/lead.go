@@ -72,7 +72,8 @@ func (c *Core) facts(v *service) *plan.Service {
 			continue
 		}
 		if r, ok := p.said[s.No]; ok {
-			out.Reports[cluster.MemberNo(i)] = plan.Report{Ready: r.Ready, Unhealthy: r.Unhealthy, Serving: r.Serving, NoTicket: r.NoTicket, Epoch: r.Epoch, FenceDoubt: r.FenceDoubt, Replica: r.Replica}
+			out.Reports[cluster.MemberNo(i)] = plan.Report{Ready: r.Ready, Unhealthy: r.Unhealthy, Serving: r.Serving, NoTicket: r.NoTicket, Epoch: r.Epoch, FenceDoubt: r.FenceDoubt, Replica: r.Replica,
+				WasReady: r.WasReady}
 		}
 	}
 	if r, ok := v.released[s.Lock.Epoch]; ok {

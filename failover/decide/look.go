@@ -65,6 +65,12 @@ func (c *Core) Look(view *plan.View, no cluster.ServiceNo) (Look, bool) {
 	if verdict == "" { // the leader may be a witness, which nobody can ask: what it thinks is what this member would think
 		verdict = decided.Sentence
 	}
+	if decided.Move && decided.To.Node != 0 && (v.verdict == "" || v.move != nil) { // the sentence of a move is in the past tense
+		verdict = "the cluster has not assigned the service to " + c.st.MemberName(decided.To.Node) + " yet"
+		if c.leader == 0 {
+			verdict += ", because it has no Raft leader"
+		}
+	}
 	_, _, _, quorum := c.Quorum() // without it nobody can take up what was released
 	look := Look{Facts: f, Outlook: view.Outlook(f), Verdict: verdict, Awaits: view.Awaits(f), Phase: v.holder.Phase, Deadline: min(v.holder.Deadline(c.now), c.ticketDeadline(v)), Epoch: v.holder.Epoch, Grant: v.grant, TTL: v.holder.TTL,
 		Moving: v.move != nil || v.order != nil || quorum && !decided.Blocked && (f.Released && f.Kind != "stop" || decided.Awaited != 0)}

@@ -71,6 +71,8 @@ type Report struct {
 	FenceDoubt bool `pb:"11"` // it cannot be sure to fence the service
 
 	Replica cluster.ReplicaState `pb:"12"`
+
+	WasReady bool `pb:"13"` // see plan.Report; never set together with Ready, so it needs no further space
 }
 
 // Renew asks voters to extend the sender's leases. Sent is by the sender's clock and comes back in the Ack.

@@ -46,6 +46,7 @@ func (c *Core) Observe(now cluster.Instant, out []uptime.Sample) (_ []uptime.Sam
 			sample.State = uptime.Up
 		case !quorum:
 			sample.Idle = !everywhere && !s.Stopped && reachable.Has(holder)
+		case s.Lock.Sticky && !everywhere && !reachable.Has(holder): // it may still be serving alone
 		case !indirect.Has(holder) && (!everywhere || indirect == 0):
 			sample.State = uptime.Down
 		}

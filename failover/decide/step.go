@@ -275,7 +275,11 @@ func (c *Core) onBeat(from cluster.MemberNo, b *Beat) {
 		if v != nil && v.holder.Saw(r.Epoch) {
 			c.end(v, "another member reported a newer epoch", true)
 		}
-		if s := c.st.Service(r.Service); s != nil && s.Lock.Holder.Node == from && s.Lock.Epoch == r.Epoch && !r.Serving {
+		s := c.st.Service(r.Service)
+		if s != nil && v != nil {
+			c.noteReadiness(v, s, from, &r)
+		}
+		if s != nil && s.Lock.Holder.Node == from && s.Lock.Epoch == r.Epoch && !r.Serving {
 			c.nextPlan = c.now // its tenure has ended
 		}
 	}

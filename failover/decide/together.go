@@ -15,11 +15,7 @@ func (c *Core) related() bool {
 	if s == nil || s == c.relatedOf {
 		return s != nil && c.relatedIs
 	}
-	c.relatedOf, c.relatedIs = s, false
-	for i := range s.Services {
-		v := &s.Services[i]
-		c.relatedIs = c.relatedIs || len(v.Requires) > 0 || len(v.Apart) > 0 || v.Load > 0
-	}
+	c.relatedOf, c.relatedIs = s, plan.Related(s)
 	return c.relatedIs
 }
 

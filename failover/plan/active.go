@@ -94,7 +94,7 @@ func (v *View) other(s *Service) *Member {
 	for i, name := range s.Spec.Nodes {
 		m := v.byName(name)
 		why, rank := v.score(s, m, name, i)
-		if why != "" || m.No == v.Self || s.Reports[m.No].Unhealthy {
+		if why != "" || m.No == v.Self || s.unhealthy(m.No) {
 			continue
 		}
 		if rank > bestRank {
@@ -160,7 +160,7 @@ func (v *View) Switchover(s *Service, to string) (*Member, *Refusal) {
 	if _, said := s.Reports[m.No]; !said {
 		return notNow(to+" has not yet reported that it is ready to take over", "try again in a moment; if the problem persists, run hanode status on "+to)
 	}
-	if s.Reports[m.No].Unhealthy {
+	if s.unhealthy(m.No) {
 		return notNow(to+" is not ready, because a prerequisite is missing there or the service failed there recently",
 			"run hanode alarm list to see the cause on "+to+", then fix it or run hanode service clear "+s.Name)
 	}
@@ -187,106 +187,10 @@ func (v *View) justStarted(s *Service, to string) bool {
 	})
 }
 
-// Fate classifies an Outlook. The values are those of the API.
-type Fate string
-
-const (
-	FateNone     Fate = "none"
-	FateFailover Fate = "failover"
-	FateManual   Fate = "manual"
-	FateHeld     Fate = "held"
-	FateDown     Fate = "down"
-)
-
-// Outlook is what happens if the active dies now: protected, with who takes over, or not, and why.
-type Outlook struct {
-	Fate      Fate
-	Protected bool
-	Spent     bool     // a standby could take over, and would not: the next failover holds the service
-	Text      string   // "b takes over by itself", "DOWN until a returns"
-	Reasons   []string // no-standby, standby-behind, witness-lost, no-spare-vote, approval-needed, paused, held
-	Standby   cluster.MemberNo
-	Unable    cluster.MemberNo // where there is no standby: who would be one, and says that something is missing there or has failed
-}
-
-// Outlook judges one service from the active's or the leader's view.
-func (v *View) Outlook(s *Service) Outlook {
-	h := s.Lock.Holder
-	name := v.name(h.Node)
-	var o Outlook
-	if s.Spec == nil || h.Node == 0 {
-		return Outlook{Fate: FateNone, Text: "-", Reasons: []string{"no-standby"}}
-	}
-	var best *Member
-	bestRank, behind, then := -1, false, v.atTurnOf(s)
-	for i, n := range s.Spec.Nodes {
-		m := v.byName(n)
-		if m == nil || m.No == h.Node {
-			continue
-		}
-		if why, rank := then.score(s, m, n, i); why == "" && !v.able(s, m) {
-			if s.Reports[m.No].Unhealthy {
-				o.Unable = m.No
-			}
-			continue // it would be granted the service where nobody else can take it, and would try
-		} else if why == "" && rank > bestRank {
-			best, bestRank = m, rank
-		} else if m.Own < v.Timing.Kick && s.Lock.MayHold(v.Group, lock.Holder{Node: m.No, Inc: m.Inc}) == lock.NotInSync {
-			behind = true
-		}
-	}
-	if best != nil {
-		o.Standby, o.Unable = best.No, 0
-	} else if behind {
-		o.Reasons = append(o.Reasons, "standby-behind")
-	}
-	if s.Lock.Sticky {
-		o.Reasons = append(o.Reasons, "witness-lost")
-	} else if why := v.whyNoQuorum(best, h.Node); why != "" {
-		o.Reasons = append(o.Reasons, why)
-	}
-	if s.Paused {
-		o.Reasons = append(o.Reasons, "paused")
-	}
-	if s.Lock.Held {
-		o.Reasons = append(o.Reasons, "held")
-	}
-	if best != nil && s.awaited(true) != "" {
-		o.Reasons = append(o.Reasons, ReasonStartOrder)
-	}
-	if best == nil && len(o.Reasons) == 0 {
-		o.Reasons = append(o.Reasons, "no-standby")
-	}
-	switch {
-	case s.Lock.Held:
-		o.Fate, o.Text = FateHeld, "held: failover limit reached"
-	case best != nil && len(s.Spec.Approvers) > 0 && !s.Paused && s.Spec.Failover != "manual":
-		o.Fate, o.Text = FateManual, "failover to "+best.Name+" after approval"
-		o.Reasons = append(o.Reasons, "approval-needed")
-	case best != nil && (s.Paused || s.Spec.Failover == "manual"):
-		o.Fate, o.Text = FateManual, "manual failover to "+best.Name
-		if !s.Paused {
-			o.Reasons = append(o.Reasons, "approval-needed")
-		}
-	case best != nil && len(o.Reasons) == 0 && v.Spent(s):
-		o.Fate, o.Spent, o.Text, o.Reasons = FateHeld, true, fmt.Sprintf("held: %d recent failovers", s.Moves), []string{"held"}
-	case best != nil && len(o.Reasons) == 0:
-		o.Fate, o.Protected, o.Text = FateFailover, true, "automatic failover to "+best.Name
-	case best != nil && len(o.Reasons) == 1 && o.Reasons[0] == ReasonStartOrder:
-		o.Fate, o.Text = FateDown, "DOWN until "+s.awaited(true)+" is ready"
-	default:
-		o.Fate, o.Text = FateDown, "DOWN until "+name+" returns"
-	}
-	if best != nil && behind { // a further replica is catching up, which does not prevent the failover
-		o.Protected, o.Reasons = false, append(o.Reasons, "standby-behind")
-	}
-	return o
-}
-
 // able says whether a node has said of late that nothing stands against its taking the service. Silence is no readiness.
 func (v *View) able(s *Service, m *Member) bool {
 	r, said := s.Reports[m.No]
-	return said && !r.Unhealthy
+	return said && !r.Unhealthy && !s.Stale(m.No)
 }
 
 // carries says whether a standby would have a majority without the active: with it, the voters that are heard and from which it is not cut.
@@ -321,8 +225,13 @@ func (v *View) NeedsApproval(s *Service) bool { return v.asks(s) != "" }
 
 // Awaits is the order without which nobody takes over a service that its active has lost or cannot run; "": it waits for no person, or nobody could take it.
 func (v *View) Awaits(s *Service) string {
+	if s.Spec == nil || s.Stopped || s.Lock.Held || s.Approved || !s.Paused && v.asks(s) == "" && !KeepsOwnState(s.Spec) {
+		return ""
+	}
+	o := v.Outlook(s)
+	unready := (o.Stale != 0 || s.Reports[o.Next].WasReady) && v.Decide(s).Blocked
 	switch {
-	case s.Spec == nil || s.Stopped || s.Lock.Held || s.Approved || v.Outlook(s).Standby == 0:
+	case o.Standby == 0 && !unready:
 		return ""
 	case s.Paused:
 		return "hanode resume " + s.Name
@@ -330,7 +239,7 @@ func (v *View) Awaits(s *Service) string {
 		return "hanode approve " + s.Name
 	case len(s.Spec.Approvers) > 0:
 		return "hanode approve " + s.Name + " or hanode decline " + s.Name
-	case s.Spec.Failover == "manual":
+	case s.Spec.Failover == "manual", o.Stale != 0:
 		return "hanode failover " + s.Name
 	}
 	return ""

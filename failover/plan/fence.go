@@ -27,7 +27,7 @@ func (v *View) Fencers(l *lock.Service, target cluster.MemberNo) (nodes []cluste
 // WithoutFencing changes an outlook for a service with required fencing, whose devices have failed their tests or have not been tested. It
 // reports false if the outlook expects no failover anyway.
 func (v *View) WithoutFencing(o *Outlook, active cluster.MemberNo, failed bool) bool {
-	if o.Fate != FateFailover && o.Fate != FateManual {
+	if o.Fate != FateFailover && o.Fate != FateManual && o.Fate != FateUnknown {
 		return false
 	}
 	o.Fate, o.Protected = FateManual, false

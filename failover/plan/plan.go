@@ -42,6 +42,7 @@ type Report struct {
 	NoTicket  bool // its time from the arbiter has run out
 	Epoch     cluster.Epoch
 
+	WasReady   bool // it is not ready, but was when the active node last was; only if KeepsOwnState
 	FenceDoubt bool // it cannot be sure to fence the service
 	Replica    cluster.ReplicaState
 	OpenError  string // why the replica cannot be opened; heartbeats do not carry it
@@ -218,7 +219,7 @@ func (v *View) Decide(s *Service) Verdict {
 		to, whyNot, automatic = v.Member(h.Node), nil, false
 	}
 	if to == nil {
-		return Verdict{Blocked: s.holderLostReplica(), WhyNot: whyNot, Sentence: "no node can take over: " + strings.Join(whyNot, "; ")}
+		return v.noCandidate(s, whyNot)
 	}
 	if why := s.lacksTicket(to); why != "" {
 		return Verdict{Sentence: why}
@@ -245,6 +246,9 @@ func (v *View) Decide(s *Service) Verdict {
 		out.By = s.By
 	}
 	v.tellRewind(&out, s, to)
+	if s.Stale(to.No) && to.No != s.Target {
+		out.Sentence += ". " + to.Name + " was not ready as a standby, so its data may be outdated"
+	}
 	if s.Approved && to.No != h.Node {
 		out.By = s.Approver
 		out.Sentence += ". " + s.Approver + " approved the failover"
@@ -425,6 +429,12 @@ func (v *View) rank(s *Service, m *Member, name string, place int) (string, int)
 		return name + " is drained", 0
 	case s.Avoids.Has(m.No):
 		return fmt.Sprintf("%s is set to avoid %s (to undo, run hanode service avoid %s --clear)", s.Name, name, s.Name), 0
+	case s.Stale(m.No) && !s.Approved:
+		return name + " is not ready as a standby, so its data may be outdated", 0
+	case s.Stale(m.No):
+		rank -= 1500
+	case s.Lock.Epoch == 0 && s.Lock.Ticket.Term <= 1 && s.Spec.Hot() && KeepsOwnState(s.Spec):
+		return "", rank + 3000 // every replication check fails before the first start, and which node reports that first is chance
 	case known && rep.Unhealthy && !(m.No == h.Node && len(s.Spec.Nodes) == 1):
 		rank -= 1000 // only where nobody else can
 	case m.No == s.Lock.Heir, h.Node == 0 && !s.Lock.Data && s.Lock.InSync.Has(m.No):

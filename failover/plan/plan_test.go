@@ -349,8 +349,8 @@ func TestTheOutlookSaysWhatHappensIfTheActiveDies(t *testing.T) {
 		{"and a person is asked anyway", func(v *View, s *Service) { s.Moves, s.Spec.Failover = 3, "manual" }, false, "manual failover to b", "approval-needed"},
 		{"held", func(v *View, s *Service) { s.Lock.Held, s.HeldWhy = true, "maintenance" }, false, "held: failover limit reached", "held"},
 		{"a single node", func(v *View, s *Service) { s.Spec.Nodes = []string{"a"} }, false, "DOWN until a returns", "no-standby"},
-		{"the standby lacks something", func(v *View, s *Service) { s.Reports[b] = Report{Unhealthy: true} }, false, "DOWN until a returns", "no-standby"},
-		{"the standby has said nothing of the service", func(v *View, s *Service) { delete(s.Reports, b) }, false, "DOWN until a returns", "no-standby"},
+		{"the standby lacks something", func(v *View, s *Service) { s.Reports[b] = Report{Unhealthy: true} }, false, "tries b, which is not ready", "no-standby"},
+		{"the standby has said nothing of the service", func(v *View, s *Service) { delete(s.Reports, b) }, false, "tries b, which is not ready", "no-standby"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -38,7 +38,7 @@ func (s *Service) lacksTicket(m *Member) string {
 		return fmt.Sprintf("%s cannot run the service because it is at site %s or moving there", m.Name, r.Other)
 	case !r.Allows(m.No):
 		return fmt.Sprintf("%s is waiting for confirmation that site %s is not serving (if that site is powered off, run hanode site claim %s)", m.Name, r.Other, s.Name)
-	case s.Reports[m.No].NoTicket:
+	case s.Reports[m.No].NoTicket && s.lacksGroupTicket(m) == "": // another member's ticket also ends this one's deadline
 		return fmt.Sprintf("%s has no valid lease from the arbiter, so site %s may take over (see hanode site status)", m.Name, r.Other)
 	}
 	return s.lacksGroupTicket(m)

@@ -58,50 +58,83 @@ type placement struct {
 	to      cluster.MemberNo
 }
 
-// without returns a copy of the view in which a node has just failed.
-func (v *View) without(node cluster.MemberNo) *View {
+// withMemberLost returns a copy of the view in which a member is unreachable.
+func (v *View) withMemberLost(node cluster.MemberNo) *View {
 	out := *v
-	out.Members, out.Others, out.failovers = slices.Clone(v.Members), slices.Clone(v.Others), nil
+	out.Members, out.failovers = slices.Clone(v.Members), nil
 	if m := out.Member(node); m != nil {
 		m.Age, m.Own = v.Timing.Kick, v.Timing.Kick
 	}
+	return &out
+}
+
+// without returns a copy of the view in which a node has just failed, together with its services.
+func (v *View) without(node cluster.MemberNo) *View {
+	out := v.withMemberLost(node)
+	out.Others = slices.Clone(v.Others)
 	for i := range out.Others {
 		if n := &out.Others[i]; n.Active == node {
 			n.Active = 0
 		}
 	}
+	return out
+}
+
+// afterFailure returns the facts of a service that was running until its node failed. v is the view after that failure.
+func (v *View) afterFailure(s *Service) *Service {
+	out := *s
+	out.Stopped, out.Released, out.Kind, out.AwaitTarget = false, false, "", false
+	out.Siblings = slices.Clone(s.Siblings)
+	for i, o := range out.Siblings {
+		if n := v.neighbour(o.Name); n != nil && n.Facts != nil && n.Active == 0 {
+			out.Siblings[i].Ready = false
+		}
+	}
 	return &out
 }
 
-// failoversOf returns what the leader would decide if a node failed now, in the leader's sequence: by priority, and each service only after
-// those that it requires have been granted.
+// target returns the node that gets the service without an operator, or 0.
+func (d *Verdict) target() cluster.MemberNo {
+	if d.Move || d.Blocked {
+		return d.To.Node
+	}
+	return d.Awaited
+}
+
+// placeAll decides for some of v.Others in the leader's sequence: by priority, and each service only after those that it depends
+// on have been granted. It changes the view accordingly.
+func (v *View) placeAll(waiting []int) (out []placement) {
+	slices.SortStableFunc(waiting, func(a, b int) int { return v.Others[b].Spec.Priority - v.Others[a].Spec.Priority })
+	for granted := -1; granted < len(out); {
+		granted = len(out)
+		waiting = slices.DeleteFunc(waiting, func(i int) bool {
+			d := v.Decide(v.afterFailure(v.Others[i].Facts))
+			to := d.target()
+			if to != 0 {
+				v.Others[i].Coming = to
+				out = append(out, placement{i, to})
+			}
+			return to != 0
+		})
+		for _, p := range out[granted:] {
+			v.Others[p.service].Active = p.to
+		}
+	}
+	return out
+}
+
+// failoversOf returns what the leader would decide if a node failed now.
 func (v *View) failoversOf(node cluster.MemberNo) []placement {
 	if known, ok := v.failovers[node]; ok {
 		return known
 	}
 	var waiting []int
 	for i := range v.Others {
-		if n := &v.Others[i]; n.Active == node && n.Facts != nil {
+		if n := &v.Others[i]; n.Active == node && n.Facts != nil && !n.Stopped {
 			waiting = append(waiting, i)
 		}
 	}
-	slices.SortStableFunc(waiting, func(a, b int) int { return v.Others[b].Spec.Priority - v.Others[a].Spec.Priority })
-	after := v.without(node)
-	var out []placement
-	for granted := -1; granted < len(out); {
-		granted = len(out)
-		waiting = slices.DeleteFunc(waiting, func(i int) bool {
-			d := after.Decide(after.Others[i].Facts)
-			if d.Move {
-				after.Others[i].Coming = d.To.Node
-				out = append(out, placement{i, d.To.Node})
-			}
-			return d.Move
-		})
-		for _, p := range out[granted:] {
-			after.Others[p.service].Active = p.to
-		}
-	}
+	out := v.without(node).placeAll(waiting)
 	if v.failovers == nil {
 		v.failovers = map[cluster.MemberNo][]placement{}
 	}

@@ -27,6 +27,7 @@ type lost struct {
 	unwell    bool // and says that the service is not well
 	held      bool
 	vacant    bool   // no node holds it, so there is no failover to approve
+	stale     string // the node that would be promoted, if its data may be outdated
 	cacheLost string // why no replica has the writes that were not fsynced; "": one has them
 }
 
@@ -48,6 +49,9 @@ func (b *Handlers) lost(service string) (lost, error) {
 	if ok && look.Facts.Spec != nil {
 		out.approvers, out.held = look.Facts.Spec.Approvers, look.Facts.Lock.Held
 		out.unwell = look.Facts.Reports[s.Lock.Holder.Node].Unhealthy
+		if n := look.Outlook.Stale; n != 0 {
+			out.stale = c.State().MemberName(n)
+		}
 	}
 	return out, nil
 }
@@ -99,6 +103,10 @@ func (b *Handlers) word(ctx context.Context, o api.Order, service string, yes bo
 		out.Plan.Risk = b.Replicas.MoveRisk(ctx, inventory.Move{Service: service, From: l.holder})
 		if l.cacheLost != "" && out.Plan.Risk.None() {
 			out.Plan.Risk = api.Risk{Unknown: true, Verdict: api.RiskUnknown, Text: "writes that were not fsynced may already be lost, because " + l.cacheLost}
+		}
+		if l.stale != "" {
+			out.Plan.Risk = api.Risk{Unknown: true, Verdict: api.RiskUnknown,
+				Text: "unknown, because " + l.stale + " is not ready as a standby. Any data that " + service + " replicates itself may be outdated there"}
 		}
 	}
 	if err != nil || o.Plan || !yes {

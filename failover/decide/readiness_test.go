@@ -1,0 +1,38 @@
+package decide
+
+import (
+	"testing"
+
+	"github.com/hanode/hanode/cluster"
+)
+
+func TestAStandbyWasReadyOnlyIfTheActiveNodeHasNotServedSince(t *testing.T) {
+	active := func(k *bench, ready bool) {
+		k.hear(a, &Beat{Inc: 1, Reports: []Report{{Service: 1, Epoch: 1, Serving: true, Ready: ready}}})
+	}
+	for name, c := range map[string]struct {
+		then func(*bench)
+		want bool
+	}{
+		"the active node is dead": {func(k *bench) { k.now += 60_000 * ms }, true},
+		"its service has failed":  {func(k *bench) { active(k, false) }, true},
+		"it is still serving":     {func(k *bench) { active(k, true) }, false},
+		"a new epoch has begun":   {func(k *bench) { k.grant(1, a, a, b, w) }, false},
+		"only the witness reaches it": {func(k *bench) {
+			k.now += 1000 * ms
+			k.hear(w, &Beat{Inc: 1, Heard: []Heard{{No: a}}})
+		}, false},
+	} {
+		k := newBench(t, b)
+		k.c.spec(k.c.svcs[0]).Checks = []cluster.CheckSpec{{From: []string{"standby"}}}
+		k.grant(0, a)
+		k.step(Health{Service: 1, Ready: true})
+		active(k, true)
+		k.step(Health{Service: 1, Unhealthy: true})
+		c.then(k)
+		k.step(Tick{})
+		if got := k.c.report(k.c.svcs[0]).WasReady; got != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
