@@ -64,7 +64,7 @@ func (b *Handlers) reverted(ctx context.Context, other string, services, unknown
 		}
 		var theirs string
 		err := b.Sites.Call(ctx, other, "", callLastCopied, name, &theirs)
-		if theirs == ours {
+		if theirs == ours && !slices.Contains(unknown, name) { // an equal text may be from before a change at that site
 			continue
 		}
 		verdict := "never reached " + other + " and was replaced"
