@@ -95,6 +95,26 @@ type SiteStatus struct {
 
 	NoQuorumMs Millis          `json:"no_quorum_ms,omitempty"` // for how long the node that answers has had no quorum
 	Replica    json.RawMessage `json:"replica,omitempty"`      // a loss.Replica, for other nodes: see SiteQuery
+	Host       *SiteHost       `json:"host,omitempty"`         // for other nodes; absent if no service restricts its placement
+}
+
+// SiteHost is what decides whether further services fit on a node.
+type SiteHost struct {
+	Capacity int                 `json:"capacity"`
+	Running  List[SitePlacement] `json:"running"` // or about to start on it
+	Away     List[SitePlacement] `json:"away"`    // that its site could take over, in the sequence of its log
+}
+
+// SitePlacement has the spec keys that restrict where a service runs.
+type SitePlacement struct {
+	Name     string       `json:"name"`
+	Run      string       `json:"run"`
+	Group    string       `json:"group,omitempty"`
+	Nodes    List[string] `json:"nodes"`
+	Load     int          `json:"load,omitempty"`
+	Priority int          `json:"priority,omitempty"`
+	Requires List[string] `json:"requires,omitempty"`
+	Apart    List[string] `json:"apart,omitempty"`
 }
 
 // SiteAside is a set of operations that one node alone had when the service went on elsewhere.
@@ -147,4 +167,7 @@ type SiteCopy struct {
 	NoVolumes bool            `json:"no_volumes,omitempty"` // the service has nothing to replicate, and only Unable and Silent matter
 	Silent    bool            `json:"silent,omitempty"`     // its node did not answer
 	Progress  *ResyncProgress `json:"progress,omitempty"`   // of a first copy or resync, once it is measured
+
+	Planned  bool   `json:"planned,omitempty"`  // capacity, requires and apart place the service on this node
+	Unplaced string `json:"unplaced,omitempty"` // why no node could run the service if all services of its site failed over
 }

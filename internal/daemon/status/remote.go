@@ -10,6 +10,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/peers"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
+	"github.com/hanode/hanode/internal/daemon/survey"
 )
 
 // bothSites is the evidence about one service that has two sites.
@@ -136,10 +137,17 @@ func (e *bothSites) judgeRemote() *api.RemoteReplica {
 			best = r
 		}
 	}
+	if i := slices.IndexFunc(e.replicas, func(k api.SiteCopy) bool { return k.Planned }); i >= 0 {
+		best = e.judgeReplica(&e.replicas[i]) // a failover would use this one
+	}
 	if best.State != api.RemoteInSync {
 		return best
 	}
+	unplaced := slices.IndexFunc(e.replicas, func(k api.SiteCopy) bool { return k.Unplaced != "" })
 	switch s := e.service; {
+	case unplaced >= 0:
+		best.State = api.ReasonRemoteUnable
+		best.Text = survey.NoPlaceText(s.Name, site, e.replicas[unplaced].Unplaced) + ". To fix this, " + survey.PlacementRemedy(site) + "."
 	case s.Group != "" && s.Outlook == api.OutlookDown:
 		best.State, best.Text = api.ReasonRemoteUnable, fmt.Sprintf("%s cannot take over all of group %s. See hanode site status.", site, s.Group)
 	case len(s.Differences) > 0:

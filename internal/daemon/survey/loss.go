@@ -51,6 +51,9 @@ func lossWithCache(k *api.SiteCopy, cache time.Duration, asked, now time.Time, s
 
 // PossibleLossValue is how a decision records the span of a loss.
 func PossibleLossValue(r api.Risk) map[string]string {
+	if r.Unknown && r.AgeMs <= 0 {
+		return tickets.UnknownLossValue()
+	}
 	return map[string]string{"possible_loss_ms": fmt.Sprint(r.AgeMs.D().Milliseconds())}
 }
 
@@ -64,7 +67,7 @@ func WithRegions(r api.Risk, s *cluster.ServiceSpec) api.Risk {
 
 // WorseRisk covers two risks.
 func WorseRisk(a, b api.Risk) api.Risk {
-	if LongerTime(a.AgeMs, b.AgeMs) == b.AgeMs {
+	if LongerTime(a.AgeMs, b.AgeMs) == b.AgeMs && (a.None() || !b.None()) {
 		a, b = b, a
 	}
 	a.Bytes, a.Operations, a.Unknown = a.Bytes+b.Bytes, a.Operations+b.Operations, a.Unknown || b.Unknown
@@ -84,6 +87,9 @@ func (s Views) LossOf(sv *snapshot.Shared, k *api.SiteCopy, asked, now time.Time
 	if s.Complete(sv, k) {
 		return NoLoss
 	}
+	if k.NoVolumes {
+		return api.Risk{Unknown: true, Verdict: api.RiskUnknown, Text: tickets.LostWithoutVolumes(sv.Name, sv.Holder)}
+	}
 	return lossWithCache(k, sv.ImageCacheMs.D(), asked, now, source)
 }
 
@@ -91,7 +97,7 @@ func (s Views) LossOf(sv *snapshot.Shared, k *api.SiteCopy, asked, now time.Time
 // sync of a service that does not run, or nobody has served since the release that it has reached.
 func (s Views) Complete(sv *snapshot.Shared, k *api.SiteCopy) bool {
 	if k.NoVolumes {
-		return true
+		return !s.OwnerUnreachable(sv)
 	}
 	if sv.State != api.SiteAway && sv.State != api.SiteUnconfirmed && sv.Active == "" && s.hasAll(sv, k.Node) {
 		return true
@@ -173,7 +179,9 @@ func (s Views) HolderView(sv *snapshot.Shared) (view api.SiteService, found bool
 // UsableSpares are the replicas that could take a service from its holder, the preferred one first.
 func (s Views) UsableSpares(sv *snapshot.Shared) (usable []*api.SiteCopy) {
 	for _, k := range s.Spares(sv) {
-		if k.Unable == "" {
+		if k.Unable == "" && k.Planned {
+			usable = slices.Insert(usable, 0, &k)
+		} else if k.Unable == "" {
 			usable = append(usable, &k)
 		}
 	}

@@ -85,10 +85,23 @@ func (s Views) Spares(sv *snapshot.Shared) (copies []api.SiteCopy) {
 			k.Unable, k.Silent = "it is unreachable", true
 		} else if own == nil {
 			k.Unable = "its spec does not assign the service to it yet"
+		} else if own.NoVolumes && s.ownerHasVolumes(sv) {
+			k.Unable = "its site has not received the spec that adds the service's volumes"
 		}
 		copies = append(copies, k)
 	}
 	return copies
+}
+
+// ownerHasVolumes reports whether the spec at the owning site is known to have volumes.
+func (s Views) ownerHasVolumes(sv *snapshot.Shared) bool {
+	owner, found := s.HolderView(sv)
+	return found && !owner.NoVolumes
+}
+
+// OwnerUnreachable reports whether the other site owns a service and does not answer. This site's spec may then be outdated.
+func (s Views) OwnerUnreachable(sv *snapshot.Shared) bool {
+	return sv.State == api.SiteAway && len(s.NodesAt(sv.Peer)) == 0
 }
 
 // ActiveOf is the node that serves, at whichever site; "": none is known.
@@ -130,7 +143,7 @@ func (s Views) Unheld(sv *snapshot.Shared) bool {
 }
 
 // Taker chooses the copy whose node takes a service from its holder, or says why none can.
-// With newest it is the copy that lacks least. Otherwise it is the first one that follows.
+// A node that Place has chosen comes first. With newest it is then the copy that lacks least. Otherwise it is the first one that follows.
 func (s Views) Taker(sv *snapshot.Shared, newest bool) (heir *api.SiteCopy, whyNot string) {
 	var whys []string
 	for _, k := range s.Spares(sv) {
@@ -141,7 +154,7 @@ func (s Views) Taker(sv *snapshot.Shared, newest bool) (heir *api.SiteCopy, whyN
 			whys = append(whys, k.Node+": "+cmp.Or(k.Why, "its replica is not replicating"))
 		case !newest && fed != nil && (fed.State == "away" || fed.State == "resync"):
 			whys = append(whys, k.Node+": "+cmp.Or(fed.Why, "its replica is still catching up"))
-		case heir == nil || newest && PositionOf(&k).Compare(PositionOf(heir)) > 0:
+		case heir == nil || k.Planned || newest && !heir.Planned && PositionOf(&k).Compare(PositionOf(heir)) > 0:
 			heir = &k
 		}
 	}

@@ -170,7 +170,7 @@ func (k *Keeper) takeover(ctx context.Context, views []*view, silent time.Durati
 			because += fmt.Sprintf(", and the replica on %s was within max_loss (%s)", node, v.spec.MaxLoss)
 		}
 		d := k.decision(v, "site-failover", "%s", because)
-		if d.Lost = "nothing"; replicated {
+		if d.Lost, d.Values = LostWithoutVolumes(v.name, v.Other), UnknownLossValue(); replicated {
 			loss += v.spec.ImageCache() // max_loss limits only the replication lag
 			d.Lost = LostSpan(fmt.Sprintf("%s of writes at %s", loss, v.Other), v.spec.ImageCache())
 			d.Values = map[string]string{"possible_loss_ms": strconv.FormatInt(loss.Milliseconds(), 10)}
@@ -183,6 +183,15 @@ func (k *Keeper) takeover(ctx context.Context, views []*view, silent time.Durati
 	}
 	return changes, nil
 }
+
+// LostWithoutVolumes is the loss when a service without volumes is taken from an unreachable site.
+func LostWithoutVolumes(service, site string) string {
+	return fmt.Sprintf("unknown, because %s has no volumes in the last spec received from %s. Any data that it has stored there, "+
+		"including on a volume added since, was not replicated by hanode", service, site)
+}
+
+// UnknownLossValue is how a decision records a loss whose span is unknown.
+func UnknownLossValue() map[string]string { return map[string]string{"possible_loss_ms": "-1"} }
 
 func (k *Keeper) decision(v *view, kind, because string, words ...any) *state.Decision {
 	own := read(k, func(c *decide.Core) string { return membership.SiteOf(c.State()) })

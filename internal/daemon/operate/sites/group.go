@@ -38,6 +38,32 @@ func widen(u survey.Unit, sv *snapshot.Shared, r *api.Remedy) *api.Remedy {
 	return &wide
 }
 
+// reunite returns the remedy for a member of a group of which each site owns a part, or nil.
+// If only one site knows all members, the group must move there, because the other site refuses a spec that divides a group.
+func reunite(s survey.Views, shared []snapshot.Shared, sv *snapshot.Shared) *api.Remedy {
+	there := s.NodesAt(sv.Peer)
+	if len(there) == 0 {
+		return nil
+	}
+	theirs := *sv
+	theirs.SiteService = s.ServiceOf(there[0], sv.Name)
+	u, other := survey.UnitOf(shared, sv), survey.UnitOf(shared, &theirs)
+	group, to := sv.Group, u[0].Holder
+	switch {
+	case len(other) > len(u):
+		u, group, to = other, theirs.Group, sv.Peer
+	case len(other) < len(u) && u.Divided():
+		to = u.In(api.SiteAway)[0].Other
+	}
+	nodes := s.NodesAt(to)
+	if !u.Divided() || len(nodes) == 0 {
+		return nil
+	}
+	return &api.Remedy{Command: []string{"hanode", "site", "switchover", group, "--to", to}, Node: nodes[0], Site: to,
+		CanLoseData: slices.ContainsFunc(u, func(m *snapshot.Shared) bool { return m.Holder != to && m.LosesMemory }),
+		Text:        fmt.Sprintf("Move the rest of group %s to %s, which owns a part of it.", group, to)}
+}
+
 // outlooks lists the outlooks of a site's loss from best to worst.
 var outlooks = []api.Outlook{api.OutlookFailover, api.OutlookManual, api.OutlookUnknown, api.OutlookDown}
 
@@ -67,9 +93,8 @@ func joinGroups(s survey.Views, shared []snapshot.Shared, views []api.SiteServic
 			continue
 		}
 		v.Notes = append(v.Notes, fmt.Sprintf("each site owns some services of group %s, so none of them can start; this is normal for a moment during a move", sv.Group))
-		if len(s.NodesAt(sv.Peer)) > 0 {
-			v.Remedy = &api.Remedy{Command: []string{"hanode", "site", "switchover", sv.Group, "--to", u[0].Holder},
-				Text: fmt.Sprintf("Move the rest of group %s to %s, which owns %s.", sv.Group, u[0].Holder, u[0].Name)}
-		}
+	}
+	for i := range shared {
+		views[i].Remedy = cmp.Or(reunite(s, shared, &shared[i]), views[i].Remedy)
 	}
 }

@@ -44,6 +44,9 @@ func (m *siteMove) runGroup(ctx context.Context) (*api.Outcome, error) {
 // check refuses the move if a member might not start at the other site. trip is the time of one call to that site.
 func (g *groupMove) check(ctx context.Context) (warnings []string, trip time.Duration, err error) {
 	all := g.surveyWith(ctx, api.SiteQuery{Fresh: true})
+	if why := all.WhyNotOn(g.unit, g.heirs); why != "" {
+		return nil, 0, api.Refusal(g.what()+" refused", why, survey.PlacementRemedy(g.s.Peer))
+	}
 	var moves []inventory.Move
 	for i, s := range g.unit {
 		node := g.heirs[i].Node

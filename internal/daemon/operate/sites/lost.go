@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/hanode/hanode/cluster/state"
@@ -71,7 +72,20 @@ func (b *Handlers) declared(ctx context.Context, verb string, r api.SiteMoveRequ
 	}
 	began := time.Now()
 	all := b.survey(ctx)
+	// Services that do not fit go last, so that they cannot take the place of a protected one.
+	var fitting sync.WaitGroup
+	fits := func(s *snapshot.Shared) bool { return all.WhyUnplaced(survey.UnitOf(shared, s).In(api.SiteAway)) == "" }
+	for i := range list {
+		if fits(&list[i]) {
+			fitting.Add(1)
+		}
+	}
 	return eachShared(list, p, func(s *snapshot.Shared, p api.Progress) (*api.Outcome, error) {
+		if fits(s) {
+			defer fitting.Done()
+		} else {
+			fitting.Wait()
+		}
 		return do(&declaration{Handlers: b, what: "site " + verb + " of " + survey.Subject(s), r: &r, s: s, unit: survey.UnitOf(shared, s), p: p, all: all, began: began}, ctx)
 	})
 }
@@ -149,10 +163,15 @@ func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 	}
 	heard, heardText := d.lastHeard()
 	plan := &api.Plan{Order: fmt.Sprintf("%s, %s to %s", d.what, s.Peer, s.Other), OutageMs: api.NotKnown, Risk: away.Loss(risks), VerifiedOff: d.silentParties(),
-		Warnings: []string{heardText, "writes that only " + s.Peer + " has are saved there as divergent writes when it returns"},
+		Warnings: []string{heardText},
 		Steps:    numbered(append([]api.Step{{Text: "take over " + survey.Subject(s) + " from " + s.Peer, Who: []string{heirs[0].Node}}}, startSteps(away, heirs, "from the newest usable replica at this site")...))}
-	newer := d.newerReplicas(away, heirs)
-	plan.Warnings = append(newer, plan.Warnings...)
+	warnings := append(d.placementWarnings(away, heirs), d.newerReplicas(away, heirs)...)
+	plan.Warnings = slices.Concat(warnings, plan.Warnings)
+	if len(away.Where(survey.HasVolumes)) > 0 {
+		plan.Warnings = append(plan.Warnings, "writes that only "+s.Peer+" has are saved there as divergent writes when it returns")
+	} else if d.r.All && !plan.Risk.None() { // the joint plan states only the longest loss
+		plan.Warnings = append(plan.Warnings, "potential data loss: "+plan.Risk.Text)
+	}
 	if d.r.Plan {
 		return &api.Outcome{Service: s.Name, Plan: d.Commits.Based(plan)}, nil
 	}
@@ -161,7 +180,7 @@ func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 		return nil, err
 	}
 	commit.TellStep(d.p, "potential data loss for %s: %s", survey.Subject(s), plan.Risk.Text)
-	for _, warning := range newer {
+	for _, warning := range warnings {
 		commit.TellStep(d.p, "%s", warning)
 	}
 	var parts []tickets.Part
@@ -175,8 +194,9 @@ func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 		}
 		p := d.part(m, "site-failover", m.Peer, m.Other, plan, basis)
 		p.Node, p.Decision.Lost = heirs[i].Node, risks[i].Text // the ticket keeper adds the memory regions
+		p.Decision.Values = survey.PossibleLossValue(risks[i])
 		if survey.HasVolumes(m) {
-			p.Decision.Values, p.Decision.Seen = survey.PossibleLossValue(risks[i]), []state.Seen{seenCopies(d.all.Spares(m))}
+			p.Decision.Seen = []state.Seen{seenCopies(d.all.Spares(m))}
 		}
 		if !heard.IsZero() && basis.SiteOff {
 			p.Decision.Steps = []state.Step{{Kind: state.StepLastSeen, What: "last heartbeat from " + s.Peer + " received", Who: d.Self}, {Us: time.Since(heard).Microseconds(), Kind: state.StepOther, What: s.Peer + " declared powered off", Who: d.r.Who}}
@@ -221,13 +241,22 @@ func (d *declaration) chooseHeirs(away survey.Unit) (heirs []*api.SiteCopy, risk
 	return heirs, risks, nil
 }
 
+// placementWarnings names a service that will not start. The failover is not refused, because the rest of its group may run.
+func (d *declaration) placementWarnings(away survey.Unit, heirs []*api.SiteCopy) []string {
+	why := cmp.Or(d.all.WhyNotOn(away, heirs), d.all.WhyUnplaced(away))
+	if why == "" {
+		return nil
+	}
+	return []string{why + ". To fix this, " + survey.PlacementRemedy(d.s.Other)}
+}
+
 // newerReplicas warns about the replicas at this site that are ahead of the chosen ones.
 func (d *declaration) newerReplicas(away survey.Unit, heirs []*api.SiteCopy) (warnings []string) {
 	for i, s := range away {
 		for _, k := range d.all.Spares(s) {
 			if survey.PositionOf(&k).Compare(survey.PositionOf(heirs[i])) > 0 {
 				warnings = append(warnings, fmt.Sprintf("the replica of %s on %s is newer than the one on %s, but cannot take over: %s",
-					s.Name, k.Node, heirs[i].Node, cmp.Or(k.Unable, "the placement rules of its group exclude that node")))
+					s.Name, k.Node, heirs[i].Node, cmp.Or(k.Unable, "the placement rules exclude that node")))
 			}
 		}
 	}
@@ -314,7 +343,11 @@ func (b *Handlers) Candidates(ctx context.Context, services []string) (all []tic
 		u = append(u, s)
 	}
 	asked := time.Now()
-	heirs, whyNot := b.surveyHere(ctx).Takers(u, always)
+	here := b.surveyHere(ctx)
+	if why := here.WhyUnplaced(u); why != "" {
+		return nil, why
+	}
+	heirs, whyNot := here.Takers(u, always)
 	for _, heir := range heirs {
 		loss := survey.NoLoss
 		if !heir.NoVolumes {

@@ -41,6 +41,11 @@ func (b *Handlers) moveShared(ctx context.Context, verb string, r api.SiteMoveRe
 	if err != nil {
 		return nil, err
 	}
+	if len(all) > 1 {
+		if err := b.checkAllFit(ctx, verb, r.To); err != nil {
+			return nil, err
+		}
+	}
 	out, err := eachShared(all, p, func(s *snapshot.Shared, p api.Progress) (*api.Outcome, error) {
 		m, u := siteMove{Handlers: b, verb: verb, r: r, s: s, p: p}, survey.UnitOf(b.sharedNow(), s)
 		m.r.All, m.r.Base, m.r.To = false, 0, cmp.Or(r.To, s.Other)
@@ -61,6 +66,21 @@ func (b *Handlers) moveShared(ctx context.Context, verb string, r api.SiteMoveRe
 		b.Commits.Based(out.Plan)
 	}
 	return out, err
+}
+
+// checkAllFit refuses to move all services before any of them stops, unless they can run together. A failback has no site in to.
+func (b *Handlers) checkAllFit(ctx context.Context, verb, to string) error {
+	shared := b.sharedNow()
+	var moving survey.Unit
+	for i := range shared {
+		if s := &shared[i]; s.Other == cmp.Or(to, survey.UnitOf(shared, s)[0].Home) {
+			moving = append(moving, s)
+		}
+	}
+	if site, why := b.survey(ctx).WhyNotTogether(moving); why != "" {
+		return api.Refusal("site "+verb+" of all services refused", why, "move only some of the services, or "+survey.PlacementRemedy(site))
+	}
+	return nil
 }
 
 // siteMove is the request to move one service or group. It is routed, checked and planned here, and run by package moves.
@@ -142,7 +162,7 @@ func (m *siteMove) run(ctx context.Context) (*api.Outcome, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := m.checkSetup(ctx, m.what(), m.s, heir.Node, m.p); err != nil {
+	if err := m.checkSetup(ctx, m.what(), m.s, heir.SiteCopy, m.p); err != nil {
 		return nil, err
 	}
 	warnings, err := m.Verifier.VerifyMoves(ctx, m.r.Order, m.what(), m.p, inventory.Move{Service: m.s.Name, From: m.s.Active, To: heir.Node})

@@ -129,8 +129,12 @@ func compareSetup(s survey.Views, sv *snapshot.Shared) (differences []spec.Probl
 // checkSetup refuses a planned move to a node on which the service may not start. It reads users,
 // programs and same_files again on all nodes. A service that does not run is never held back,
 // because the move may be the only way to start it.
-func (b *Handlers) checkSetup(ctx context.Context, what string, sv *snapshot.Shared, heir string, p api.Progress) error {
-	warning, err := judgeSetup(b.surveyWith(ctx, api.SiteQuery{Fresh: true}), what, sv, heir)
+func (b *Handlers) checkSetup(ctx context.Context, what string, sv *snapshot.Shared, heir *api.SiteCopy, p api.Progress) error {
+	all := b.surveyWith(ctx, api.SiteQuery{Fresh: true})
+	if why := all.WhyNotOn(survey.Unit{sv}, []*api.SiteCopy{heir}); why != "" {
+		return api.Refusal(what+" refused", why, survey.PlacementRemedy(sv.Other))
+	}
+	warning, err := judgeSetup(all, what, sv, heir.Node)
 	if warning != "" {
 		commit.TellStep(p, "warning: %s", warning)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
+	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/moves"
 	"github.com/hanode/hanode/internal/daemon/peers"
@@ -40,6 +41,9 @@ func (b *Handlers) ownViewWith(ctx context.Context, q api.SiteQuery) *api.SiteSt
 		return out
 	}
 	out.NoQuorumMs = api.Ms(b.Cluster.Snapshot().QuorumLost())
+	if b.placementMatters() {
+		out.Host = b.Cluster.Detail().Host()
+	}
 	var own []*cluster.ServiceSpec
 	var asking sync.WaitGroup
 	copies, slots := make([][]api.SiteCopy, len(shared)), make(chan struct{}, askAtOnce)
@@ -65,6 +69,10 @@ func (b *Handlers) ownViewWith(ctx context.Context, q api.SiteQuery) *api.SiteSt
 	asking.Wait()
 	out.Copies = slices.Concat(copies...)
 	return out
+}
+
+func (b *Handlers) placementMatters() bool {
+	return plan.Related(b.Cluster.Snapshot().State().Compiled())
 }
 
 // siteLinks are this node's connections with the nodes of other sites.
@@ -281,6 +289,9 @@ func outlookOf(s survey.Views, sv *snapshot.Shared, peerSilent time.Duration) ap
 		out.Outlook, out.IfLost = api.OutlookUnknown, "unknown, because "+sv.Other+" is unreachable"
 	case heir == nil:
 		out.Outlook, out.IfLost = api.OutlookDown, "DOWN, because no node at "+sv.Other+" can take over"
+	case heir.Unplaced != "":
+		out.Outlook, out.IfLost = api.OutlookDown, "DOWN, because it does not fit at "+sv.Other
+		out.Notes = append(out.Notes, s.WhyUnplaced(survey.Unit{sv})+". To fix this, "+survey.PlacementRemedy(sv.Other))
 	case sv.Failover != "automatic" || out.NotAutomatic != "":
 		out.Outlook, out.IfLost = api.OutlookManual, order
 	case out.LossMs < 0 || lag > sv.Spec.MaxLoss:
@@ -293,6 +304,9 @@ func outlookOf(s survey.Views, sv *snapshot.Shared, peerSilent time.Duration) ap
 	}
 	if len(s.NodesAt(sv.Holder)) == 0 {
 		out.Notes = append(out.Notes, sv.Holder+" is unreachable; either the site or the WAN link is down")
+	}
+	if sv.NoVolumes && s.OwnerUnreachable(sv) {
+		out.LossMs, out.Notes = api.NotKnown, append(out.Notes, "the potential data loss is "+tickets.LostWithoutVolumes(sv.Name, sv.Holder))
 	}
 	if out.Unheld {
 		out.Notes = append(out.Notes, "neither site owns the service; this is normal for a moment during a move")

@@ -49,7 +49,7 @@ func (b *Handlers) surveyWith(ctx context.Context, q api.SiteQuery) survey.Views
 	near := b.surveyHereWith(ctx, q)
 	asking.Wait()
 	maps.Copy(all, near)
-	return all
+	return all.Place()
 }
 
 // askFar asks one node of another site for its view; nil: it did not answer.
@@ -92,7 +92,7 @@ func stillAwaited(waited, sinceHeard, lastRoundTrip time.Duration) bool {
 
 // surveyHere asks the nodes of this site only.
 func (b *Handlers) surveyHere(ctx context.Context) survey.Views {
-	return b.surveyHereWith(ctx, api.SiteQuery{})
+	return b.surveyHereWith(ctx, api.SiteQuery{}).Place()
 }
 
 func (b *Handlers) surveyHereWith(ctx context.Context, q api.SiteQuery) survey.Views {

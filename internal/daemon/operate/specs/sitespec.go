@@ -237,6 +237,7 @@ func (b *Handlers) checkBlocks(ctx context.Context, from site.Caller, blocks []s
 			out.Replaced[k.Service], _ = b.mayDeleteRestorePoints(in.spec.Service(k.Service), is)
 		}
 	}
+	warnings = append(warnings, unplacedAfterFailover(b.Cluster.Snapshot().State(), next, in.site, from.Site)...)
 	out.Warnings, out.Facts = warnings, b.factsOf(ctx, next, asked)
 	return out, nil
 }
