@@ -25,7 +25,9 @@ func (b *Runner) backup(ctx context.Context, r *run) (*sandbox.Result, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, block.Timeout, fmt.Errorf("it did not finish within %v", block.Timeout))
 	defer cancel()
 	when := r.when(sv)
-	if r.point == nil && sv.HasMarkHooks() {
+	// A service that has stopped has nothing to flush, and no node could run its hooks.
+	s := b.Cluster.Snapshot().State().ServiceByName(sv.Name)
+	if stopped := s != nil && s.Stopped; r.point == nil && sv.HasMarkHooks() && !stopped {
 		var err error
 		if when, err = b.setBookmark(ctx, r); err != nil {
 			return nil, cmp.Or(context.Cause(ctx), fmt.Errorf("cannot set a bookmark: %w", err))
@@ -167,6 +169,10 @@ func (b *Runner) drill(ctx context.Context, r *run) (*sandbox.Result, error) {
 	}
 	if r.onActive = b.Cluster.Snapshot().Tenant(own.Name).Here && len(own.Nodes) > 1; r.onActive {
 		r.report.Untested = append(r.report.Untested, "a standby, because the drill ran on the active node")
+	}
+	r.report.Untested = append(r.report.Untested, "whether the service's ports are free on "+b.Self+"; hanode status reports a conflict")
+	if len(own.Volumes) > 0 {
+		r.report.Untested = append(r.report.Untested, "the replica that a failover would use; hanode volume verify "+own.Name+" compares it with the active node's")
 	}
 	if result.Passed {
 		r.report.ReadyMs = api.Ms(result.Took)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/daemontest"
@@ -80,6 +81,8 @@ func TestABackupOfAServiceWithMarkHooksUsesABookmark(t *testing.T) {
 		daemontest.Answer(f.c.Node("a"), api.OpRewindMark, nil, errors.New("the hook failed"))
 		f.want(f.runJob(theBackup, here), "cannot set a bookmark: the hook failed")
 		f.want(f.runJob(theBackup, api.JobRequest{When: "yesterday"}), "succeeded")
+		f.c.EditService("db", func(s *state.Service) { s.Stopped = true })
+		f.want(f.runJob(theBackup, here), "succeeded")
 	})
 }
 
@@ -90,7 +93,7 @@ func TestADrillStartsRequiredServicesFromTheSameTime(t *testing.T) {
 		f.want(f.runJob(theDrill, api.JobRequest{Node: "a", When: "yesterday"}), "succeeded", "so no standby was tested", "hanode drill show db")
 		f.want(f.events, "mount db at 0.0.5", "mount files at [1000]", `"/srv/files","Source":"/snapshot/files"`, `"MemoryMax":3221225472`, `"Scratch":""`)
 		r := f.lastReport()
-		if f.want(r.Untested, "a standby"); r.ReadyMs != 0 || r.SetupMs != 0 || r.Point.Unix() != 1000 || f.recordOf(theDrill).Last != nil {
+		if f.want(r.Untested, "a standby", "ports are free", "the replica"); r.ReadyMs != 0 || r.SetupMs != 0 || r.Point.Unix() != 1000 || f.recordOf(theDrill).Last != nil {
 			f.t.Errorf("report %+v, record %+v", r, f.recordOf(theDrill))
 		}
 	})

@@ -126,6 +126,10 @@ func TestThePlanLeavesOutWhatReachesOtherMachines(t *testing.T) {
 		vip "192.0.2.7/24" {}
 		volume "v" { path = "/srv/db" }
 		rewind {}
+		hook "flush" {
+			at = "before-mark"
+			exec = ["/bin/true"]
+		}
 		check "local" { tcp = "127.0.0.1:80" }
 		check "vip" { http = "http://192.0.2.7/" }
 		check "other" { tcp = "192.0.2.8:80" }

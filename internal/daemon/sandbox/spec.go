@@ -51,6 +51,9 @@ func newPlan(c Config) (p *plan, untested []string, err error) {
 			}
 		}
 		for _, hook := range from.Hooks {
+			if hook.At == cluster.BeforeMark || hook.At == cluster.AfterMark {
+				continue // the sandbox has no archive, and sets no bookmarks
+			}
 			hook.AllowUnfenced = true
 			sv.Hooks = append(sv.Hooks, hook)
 		}
