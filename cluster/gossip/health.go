@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/hanode/hanode/cluster"
 )
 
 // Health is what a member says about itself. It must fit into memberlist's 512 bytes.
@@ -26,6 +28,9 @@ type Health struct {
 	Realtime  bool   // it runs under real-time scheduling
 	EBPF      bool   // its gate is the eBPF program
 	OldCode   bool   // its executable has been replaced since it started
+
+	Unconnected cluster.MemberSet // members whose heartbeats arrive, but to which it cannot open a connection
+	LogStalled  bool              // it cannot write to its Raft log
 }
 
 // The frame: format (1), then fields of tag (1), length (1), value. Unknown tags are skipped: fields are only added.
@@ -48,9 +53,12 @@ const (
 	tagOldCode   = 14
 	tagStall     = 15
 	tagObserved  = 16
+
+	tagUnconnected = 17
+	tagLogStalled  = 18
 )
 
-// Encode returns at most 363 bytes: texts that are too long are cut.
+// Encode returns at most 375 bytes: texts that are too long are cut.
 func (h Health) Encode() []byte {
 	b := []byte{healthFormat}
 	number := func(tag byte, v uint64) {
@@ -86,6 +94,10 @@ func (h Health) Encode() []byte {
 	if h.OldCode {
 		b = append(b, tagOldCode, 0)
 	}
+	number(tagUnconnected, uint64(h.Unconnected))
+	if h.LogStalled {
+		b = append(b, tagLogStalled, 0)
+	}
 	if h.Lasting {
 		b = append(b, tagLasting, 0)
 	}
@@ -119,7 +131,7 @@ func DecodeHealth(b []byte) (h Health, err error) {
 func (h *Health) set(tag byte, v []byte) bool {
 	var n uint64
 	switch tag {
-	case tagLoad, tagFsync, tagLateness, tagStall, tagObserved, tagFreeDisk, tagFreeRatio, tagWall:
+	case tagLoad, tagFsync, tagLateness, tagStall, tagObserved, tagFreeDisk, tagFreeRatio, tagWall, tagUnconnected:
 		if len(v) != 8 {
 			return false
 		}
@@ -157,6 +169,10 @@ func (h *Health) set(tag byte, v []byte) bool {
 		h.EBPF = true
 	case tagOldCode:
 		h.OldCode = true
+	case tagUnconnected:
+		h.Unconnected = cluster.MemberSet(n)
+	case tagLogStalled:
+		h.LogStalled = true
 	case tagLasting:
 		h.Lasting = true
 	case tagWall:

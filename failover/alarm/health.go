@@ -3,7 +3,7 @@ package alarm
 // Alarms about the health of a member.
 var (
 	SlowLog = declare(Kind{Code: "slow-log", Severity: Warn, Ends: WithMember,
-		Text:    "Raft log writes on {object} take {time} (p99), but should take less than {good}",
+		Text:    "Raft log writes on {object} take {time} (p99), and the limit is {good}",
 		Remedy:  "move the state directory of {object} to a dedicated or faster disk",
 		Section: HealthSection,
 		Meaning: "Writes to the Raft log take more than 10 ms (99th percentile).",
@@ -52,12 +52,28 @@ var (
 		Action:  "Follow `hanode upgrade status`.",
 		Clears:  "When the daemon has been restarted"})
 
+	ConnectionFailed = declare(Kind{Code: "connection-failed", Severity: Warn,
+		Text: "heartbeats arrive, but new TCP connections fail {directions}, so a failover may be impossible",
+		Remedy: "allow that TCP port in both directions in all firewalls, and check the MTU of the path; the log of the " +
+			"connecting member has the error",
+		Section: HealthSection,
+		Meaning: "Two members exchange heartbeats over UDP, but one cannot open a TCP or TLS connection to the other. " +
+			"[A failover needs](../concepts/protection.md) such connections.",
+		Action: "Allow the cluster's TCP port in both directions, and check the MTU of the path."})
+
+	CannotVote = declare(Kind{Code: "cannot-vote", Severity: Warn, Ends: WithMember,
+		Text:    "{object} cannot write to its Raft log, so it cannot vote for a failover",
+		Remedy:  "check the disk that holds the state directory on {object}",
+		Section: HealthSection,
+		Meaning: "A voter sends heartbeats, but writes to its Raft log have been stalled for 3 s.",
+		Action:  "Check the disk that holds the state directory on that member."})
+
 	VerifyFailed = declare(Kind{Code: "verify-failed", Severity: Warn,
 		Text:    "a verification found a problem with {subject}: {what}",
 		Remedy:  "{remedy}; then run hanode verify",
 		Section: HealthSection,
-		Meaning: "A [scheduled verification](../guides/verify.md#scheduled-runs) found a failure, or a manual one " +
-			"found a failure that blocks a move. The object names the check, the service and the member.",
+		Meaning: "A [scheduled verification](../guides/verify.md#scheduled-runs) found a failure, or any other one " +
+			"found a failure that may prevent a start on a standby. The object names the check, the service and the member.",
 		Action: "Follow the remedy in the alarm. To accept the finding, add the check to `verify_ignore`.",
 		Clears: "When a later verification no longer finds the failure"})
 

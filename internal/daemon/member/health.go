@@ -229,6 +229,7 @@ func (h *health) changed(n gossip.MemberHealth) {
 func (h *health) measure() gossip.Health {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.own.Unconnected, h.own.LogStalled = h.m.needs.faults()
 	if time.Since(h.at) < healthEvery/2 {
 		h.own.Wall = h.m.wall() // the others take what is told late for a clock that is behind
 		return h.own
@@ -240,6 +241,7 @@ func (h *health) measure() gossip.Health {
 			out.Lateness = late
 		}
 	}
+	out.Unconnected, out.LogStalled = h.own.Unconnected, h.own.LogStalled
 	out.Stall, out.Observed = m.loop.stalls.worst(m.now())
 	out.Realtime, out.EBPF = m.cfg.Realtime, m.cfg.EBPF != nil && m.cfg.EBPF()
 	exe, _ := os.Readlink("/proc/self/exe")

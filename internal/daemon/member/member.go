@@ -131,6 +131,7 @@ type Member struct {
 	logTime    atomic.Int64
 	health     health
 	place      place
+	needs      needs
 	committed  chan struct{}   // as leader: something was committed that followers act on
 	caughtUpIn uint64          // the last term in which this member, as leader, has waited for the log; only on the loop
 	startWall  time.Time       // the wall clock when this daemon started,
@@ -328,6 +329,7 @@ func (m *Member) Run(ctx context.Context) error {
 	g.Go(func() error { return m.settleMoves(gctx) })
 	g.Go(func() error { return m.keepPast(gctx) })
 	g.Go(func() error { return m.health.run(gctx) })
+	g.Go(func() error { return m.probeConnections(gctx) })
 	g.Go(func() error { return m.place.run(gctx) })
 	g.Go(func() error { return m.spread(gctx) })
 	g.Go(func() error { return m.serveRenewals(gctx) })
@@ -460,7 +462,12 @@ func (m *Member) updateLeader(s raft.State) {
 }
 
 func (m *Member) onAlarm(a raft.Alarm) {
-	if a.Kind == raft.AlarmHopeless {
+	switch a.Kind {
+	case raft.AlarmStalled:
+		m.needs.locked(func() { m.needs.stalledSince = time.Now() })
+	case raft.AlarmRecovered:
+		m.needs.locked(func() { m.needs.stalledSince = time.Time{} })
+	case raft.AlarmHopeless:
 		m.diskHung.Store(true)
 	}
 	if a.Member != "" {

@@ -96,6 +96,8 @@ type host struct {
 	guard atomic.Pointer[guard.Guard]
 	lease atomic.Int64 // the TTL when the shutdown began: the guard may need that long to exit
 
+	cgroupFault atomic.Value // string: why no process could be started now
+
 	escapes   escapes
 	trackOnce sync.Once
 	untracked error // see whyUntracked
@@ -276,7 +278,7 @@ func (n *Node) Run(ctx context.Context) error {
 		n.gate.Run, n.vips.Run, n.announcer, // addresses
 		n.reconcile, n.tendServices, n.lookAround, // services
 		n.serveOperator, n.serveMetrics, n.serveHealth, n.saveStatus, n.alerts.Run, n.keepAppointments, // people and programs
-		n.watchHealth, n.keepVerifying, n.examine, // this node itself
+		n.watchHealth, n.watchNeeds, n.keepVerifying, n.keepRechecking, n.examine, // this node itself
 		n.keepJobs,                                                            // drills and backups
 		n.sites.Run, n.tickets.Run, n.copySpecs, n.watchSites, n.compareSites, // other sites
 		n.watchFencing, n.feedWatchdog, // power

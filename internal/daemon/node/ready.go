@@ -44,6 +44,9 @@ func (n *Node) lookAt(s *hosted) {
 	for _, p := range spec.Validate(&cluster.Spec{Services: []cluster.ServiceSpec{sv}}, env) {
 		found = append(found, p.Where+": "+p.What)
 	}
+	if why, _ := n.cgroupFault.Load().(string); why != "" && s.cold() {
+		found = append(found, why)
+	}
 	if s.vol != nil {
 		if why := s.vol.Unkeepable(); why != "" {
 			found = append(found, why)
@@ -71,7 +74,7 @@ func (n *Node) lookAround(ctx context.Context) error {
 		}
 		if rt.Now().Sub(ports) >= every {
 			every = service.LookAgain
-			if n.lookAtPorts(ctx) {
+			if broken := n.lookAtCgroups(); n.lookAtPorts(ctx) || broken {
 				every = service.LookSoon
 			}
 			ports = rt.Now()

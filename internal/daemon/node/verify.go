@@ -5,6 +5,7 @@ import (
 
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 // keepVerifying runs the scheduled verifications, and keeps one alarm for each failure that they have found.
@@ -16,5 +17,11 @@ func (n *Node) keepVerifying(ctx context.Context) error {
 		}
 		look.clearOthers(alarm.VerifyFailed)
 	})
+	return nil
+}
+
+// keepRechecking verifies this node as a standby whenever the last result is outdated.
+func (n *Node) keepRechecking(ctx context.Context) error {
+	rt.Every(ctx, healthEvery, func() { n.operator.Verifier.Recheck(ctx) })
 	return nil
 }

@@ -44,7 +44,7 @@ func (b *Backend) bind() api.Handlers {
 
 	api.OpSpec.BindQuiet(h, b.Specs.Spec)
 	api.OpSpecLog.BindQuiet(h, api.NoRequest(b.Specs.SpecLog))
-	api.OpApply.Bind(h, b.Specs.Apply)
+	api.OpApply.Bind(h, b.Verifier.AfterApply(b.Specs.Apply))
 	api.OpSimulationInput.BindQuiet(h, b.simulationInput)
 
 	api.OpValidate.BindQuiet(h, b.Preflight.Validate)

@@ -28,6 +28,17 @@ func thisMachine(d *Deps) *collect.Machine {
 	env.DiskUUID = residue.UUID
 	return &collect.Machine{Env: env, Group: cmp.Or(d.Group, api.DefaultGroup), NoCgroups: d.NoCgroups,
 		Run: run, UnitCommand: preflight.UnitCommand, Statfs: unix.Statfs, Adjtimex: unix.Adjtimex,
+		AgentDefaults: func(ctx context.Context, agent string) (map[string]string, error) {
+			meta, err := ocf.Describe(ctx, agent, d.AgentGroup())
+			if err != nil {
+				return nil, err
+			}
+			defaults := map[string]string{}
+			for _, p := range meta.Parameters {
+				defaults[p.Name] = p.Default
+			}
+			return defaults, nil
+		},
 		Inspect: func(ctx context.Context, services []cluster.ServiceSpec, beforeMove bool) map[verify.Aspect][]spec.Problem {
 			out := map[verify.Aspect][]spec.Problem{verify.Features: nil}
 			add := func(a verify.Aspect, sv *cluster.ServiceSpec, gaps []platform.Gap) {
@@ -57,7 +68,11 @@ func run(ctx context.Context, c collect.Command) (verify.Exit, error) {
 
 // collect returns the facts of this node. It runs only commands from this node's own spec.
 func (v *Verifier) collect(ctx context.Context, r api.VerifyFactsRequest) *verify.Node {
-	request := collect.Request{Spec: v.spec(), BeforeMove: r.BeforeMove}
+	return v.collectFor(ctx, r, false)
+}
+
+func (v *Verifier) collectFor(ctx context.Context, r api.VerifyFactsRequest, recheck bool) *verify.Node {
+	request := collect.Request{Spec: v.spec(), BeforeMove: r.BeforeMove, Recheck: recheck}
 	for _, name := range r.Services {
 		sv := request.Spec.Service(name)
 		if sv == nil || !slices.Contains(sv.Nodes, v.Self) {
@@ -78,7 +93,7 @@ func (v *Verifier) collect(ctx context.Context, r api.VerifyFactsRequest) *verif
 		request.Services = append(request.Services, one)
 	}
 	limit := collectTime
-	if r.BeforeMove {
+	if r.BeforeMove && !recheck {
 		limit = moveTime(request.Spec, r.Services)
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)

@@ -64,16 +64,19 @@ func (v *Verifier) save(name string, value any) {
 
 func (s *store) current() api.VerifySchedule { return *s.schedule.Load() }
 
-// BlockingFailures returns the failures of the last verifications that would refuse a planned move. A failover would probably fail too.
+// BlockingFailures returns the failures of the last verifications with which a failover would probably fail.
 func (v *Verifier) BlockingFailures() []api.VerifyFinding {
-	return slices.DeleteFunc(slices.Clone(v.current().Open), func(f api.VerifyFinding) bool { return !f.BlocksMove })
+	return slices.DeleteFunc(slices.Clone(v.current().Open), func(f api.VerifyFinding) bool { return !verify.EndsProtection(f) })
 }
 
 // MergeVerifySchedule keeps the later of two schedules, and returns it.
 func (v *Verifier) MergeVerifySchedule(_ context.Context, other api.VerifySchedule) (*api.VerifySchedule, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if own := v.current(); cmp.Or(cmp.Compare(other.Revision, own.Revision), other.LastRun.Compare(own.LastRun.Time)) > 0 {
+	own := v.current()
+	// If two nodes have made the same revision, all must keep the same one. The loser's next Recheck restores its failures.
+	tie := slices.CompareFunc(other.Open, own.Open, func(a, b api.VerifyFinding) int { return cmp.Compare(a.Key(), b.Key()) })
+	if cmp.Or(cmp.Compare(other.Revision, own.Revision), other.LastRun.Compare(own.LastRun.Time), tie) > 0 {
 		v.schedule.Store(&other)
 		v.save(scheduleFile, other)
 		select {

@@ -1,6 +1,7 @@
 package verify
 
 import (
+	"maps"
 	"net/netip"
 	"path"
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/api"
 )
 
 // Applications that have a pack.
@@ -125,12 +127,19 @@ var appChecks = []Check{
 		missing := need(a.Subject, a.Missing)
 		return failIf(len(missing) > 0, "%s needs %s, which does not exist", a.Kind, list(missing)).onlyWarnIf(a.uncertain())
 	}, configured...),
-	pack("app.config-same", "The configuration is the same as on the active node", "copy the correct version to the other nodes, and add it to same_files", Advisory, func(a *appProcess) Result {
+	pack("app.config-same", "The main configuration file, its includes, and any pg_hba.conf, pg_ident.conf or Redis ACL file match the active node's", "copy the correct version to the other nodes, and add it to same_files", Advisory, func(a *appProcess) Result {
 		there := a.active().program(a.process.Name).App
 		if there == nil {
 			return skip("the active node has not reported its configuration")
 		}
-		return warnIf(need(a.Subject, a.Digest) != need(a.Subject, there.Digest), "%s, or a file that it includes, differs from the active node's", a.Config)
+		main := warnIf(need(a.Subject, a.Digest) != need(a.Subject, there.Digest), "%s, or a file that it includes, differs from the active node's", a.Config)
+		if a.Files == nil || there.Files == nil {
+			return worst(main, result(api.VerifySkipped, a.Kind == Postgres || a.Kind == Redis, "a node with an older version does not report the access rules of %s", a.Kind))
+		}
+		both := maps.Clone(a.Files)
+		maps.Copy(both, there.Files)
+		differing := slices.DeleteFunc(slices.Sorted(maps.Keys(both)), func(file string) bool { return a.Files[file] == there.Files[file] })
+		return worst(main, warnIf(len(differing) > 0, "%s not the same as on the active node", listIs(differing)))
 	}, configured...),
 	pack("app.listen-address", "The addresses that the application binds to exist", "bind to all addresses, or set the sysctl ip_nonlocal_bind = 1", Advisory, func(a *appProcess) Result {
 		return each(a.Subject, need(a.Subject, a.Binds), func(addr *netip.Addr) Result {

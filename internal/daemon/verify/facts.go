@@ -177,6 +177,8 @@ type Deployment struct {
 	ExposedKeys Fact[[]string] // TSIG keys that every user can read
 	Approvers   Fact[[]string] // approvers that are not local users
 	User        map[string]Fact[Exit]
+
+	Inputs map[string]string `json:"-"` // versions of the files that these facts depend on, by path
 }
 
 // Program is the program of one process on one node. The string facts are empty if nothing is wrong.
@@ -193,6 +195,7 @@ type Program struct {
 	Writable    Fact[string] // any user can replace it
 	EnvFile     Fact[string] // the environment file cannot be read
 	EnvDigest   Fact[string]
+	Agent       Fact[Agent]
 	App         *App // nil: no application pack knows the program
 }
 
@@ -202,6 +205,7 @@ type App struct {
 	Config    string                  // path of the main configuration file
 	Missing   Fact[[]string]          // configuration files, and files that they refer to
 	Digest    Fact[string]            // of the configuration outside the volumes
+	Files     map[string]string       // digests of the files with access rules, which Digest omits; nil from older versions
 	Settings  Fact[map[string]string] // only the settings that checks read; never secrets
 	Rejected  Fact[string]            // the message of the program's own configuration test
 	DataDirs  Fact[[]string]          // where it keeps its data, without symbolic links

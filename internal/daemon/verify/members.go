@@ -75,6 +75,7 @@ var memberChecks = []Check{
 		v := s.Status.Cluster.Votes
 		return failIf(v.Heard <= v.Needed, "one more failure loses the quorum (reachable voters: %d, needed: %d)", v.Heard, v.Needed).onlyWarnIf(v.Total == 1 && hasTwoSites(s))
 	}},
+	{"member.can-vote", "No voter reports a stalled Raft log", "check the disk that holds the state directory", Monitored, theCluster, fromAlarms(fail, alarm.CannotVote)},
 	{"member.odd-votes", "The number of voters is odd", "add a witness, or set vote = false on one node", Advisory, theCluster, func(s *Subject) Result {
 		n := s.Status.Cluster.Votes.Total
 		return warnIf(n%2 == 0, "%d voters tolerate no more failures than %d", n, n-1)

@@ -84,11 +84,12 @@ var networkChecks = []Check{
 			return failIf(!a.IsLoopback() && interfaceWith(all, *a) == nil, "%s is not on any interface", a)
 		})
 	}},
-	{"network.connected", "Each node reaches every member directly", "check routes and firewalls for TCP and UDP port 7400", Advisory, withPeers, func(s *Subject) Result {
+	{"network.connected", "Each node exchanges heartbeats directly with every member", "check routes and firewalls for TCP and UDP port 7400", Advisory, withPeers, func(s *Subject) Result {
 		return s.eachPeer(func(m *api.Member, links []api.Link) Result {
 			return failIf(len(up(links)) == 0, "no link to %s is up, although other members can reach it", m.Name)
 		})
 	}},
+	{"network.tcp", "No member reports that it cannot open a TCP connection to another", "allow the cluster's TCP port in both directions", Monitored, theCluster, fromAlarms(fail, alarm.ConnectionFailed)},
 	{"network.links-up", "No link between members is down", "check the cable, switch and firewall of that network", Monitored, theCluster, fromAlarms(warn, alarm.LinkDown)},
 	{"network.redundant", "There are at least two links between any two nodes", "add a second network with hanode member set NODE --link IP", Advisory, withPeers, func(s *Subject) Result {
 		return s.eachPeer(func(m *api.Member, links []api.Link) Result {

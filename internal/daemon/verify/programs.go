@@ -17,6 +17,7 @@ var (
 	hasProgram    = hasProcess(func(p cluster.ProcessSpec) bool { return p.OCF == "" })
 	hasEnvFile    = hasProcess(func(p cluster.ProcessSpec) bool { return p.EnvFile != "" })
 	commandNodes  = eachDeployment.where("with a start command", startsCommand)
+	agentNodes    = eachDeployment.where("with a resource agent", hasAgent)
 	unitNodes     = eachDeployment.where("with a systemd unit", hasProcess(func(p cluster.ProcessSpec) bool { return p.Systemd != "" }))
 )
 
@@ -90,7 +91,9 @@ var programChecks = []Check{
 	{"program.directories", "Working directories exist", "create the directory on that node", Blocking, commandNodes, fromApply(fail, Directories)},
 	{"program.units", "systemd units are installed", "install the package on that node", Blocking, unitNodes, fromApply(fail, Units)},
 	{"program.unit-control", "hanode can start and fence each unit", "correct the unit", Advisory, unitNodes, fromApply(fail, UnitFencing)},
-	{"program.agents", "OCF resource agents are installed", "install the agent on that node", Advisory, eachDeployment.where("with a resource agent", hasAgent), fromApply(fail, Agents)},
+	{"program.agents", "OCF resource agents are installed", "install the agent on that node", Advisory, agentNodes, fromApply(fail, Agents)},
+	{"program.agent-files", "The executables and configuration files in an agent's parameters exist, as on the active node", "install the package or copy the file to that node", Blocking, agentNodes, agentFiles},
+	{"program.agent-accounts", "The agent parameters user, group and pgdba have the same IDs as on the active node", "create the account with the same UID and GID on all nodes", Blocking, agentNodes, agentAccounts},
 	{"program.other-requirements", "The other requirements of the spec on the node are met", "see hanode apply --plan", Advisory, eachDeployment, fromApply(fail, Others)},
 	{"program.kernel-features", "The kernel and systemd have the required features", "see hanode node check", Blocking, eachDeployment, fromApply(fail, Features)},
 	{"program.kernel-limits", "The kernel weakens no guarantee of the service", "see hanode node check", Advisory, eachDeployment, fromApply(warn, Limits)},
@@ -122,7 +125,7 @@ var programChecks = []Check{
 				return failIf(float64(p.FilesMax) > most, "process %s asks for %d open files, but fs.nr_open is %.0f", p.Name, p.FilesMax, most)
 			})
 		}},
-	{"program.same-ids", "Users have the same UID and GID as on the active node", "use the same UID and GID on all nodes", Blocking, commandNodes, func(s *Subject) Result {
+	{"program.same-ids", "The users of start commands have the same UID and GID as on the active node", "use the same UID and GID on all nodes", Blocking, commandNodes, func(s *Subject) Result {
 		// Only replicated or shared files carry the numbers to another node.
 		return s.compared([]*Subject{s.active(), s}, func(f spec.Facts) spec.Facts { return spec.Facts{Users: f.Users} }).onlyWarnIf(len(s.Service.Volumes)+len(s.Service.Disks) == 0)
 	}},
@@ -130,7 +133,7 @@ var programChecks = []Check{
 		eachService.where("with same_files", func(s *Subject) bool { return len(s.Service.SameFiles) > 0 }), func(s *Subject) Result {
 			return s.compared(s.deployments(), func(f spec.Facts) spec.Facts { return spec.Facts{Files: f.Files} })
 		}},
-	{"program.same-build", "All nodes have the same build of each program", "install the same package version on all nodes", Advisory, severalNodes.where("and a start command or a unit", hasProgram),
+	{"program.same-build", "All nodes have the same build of the executable of each start command and unit", "install the same package version on all nodes", Advisory, severalNodes.where("and a start command or a unit", hasProgram),
 		sameProgram("the build", func(p *Program) Fact[string] { return p.Build })},
 	{"program.same-environment", "Environment files are identical", "compare the files; they may differ on purpose", Advisory, severalNodes.where("and an environment file", hasEnvFile),
 		func(s *Subject) Result {

@@ -132,14 +132,23 @@ func hasAgent(s *Subject) bool {
 	return slices.ContainsFunc(s.Service.Processes, func(p cluster.ProcessSpec) bool { return p.OCF != "" })
 }
 
-// prepared reports whether a hook or a resource agent may create or mount what is missing before a process starts.
-func (s *Subject) prepared() bool {
-	return hasAgent(s) || slices.ContainsFunc(s.Service.Hooks, func(h cluster.HookSpec) bool { return strings.HasPrefix(h.At, "before-") && h.At != "before-stop" })
+func (s *Subject) hasSetupHook() bool {
+	return slices.ContainsFunc(s.Service.Hooks, func(h cluster.HookSpec) bool {
+		return strings.HasPrefix(h.At, "before-") && h.At != "before-stop" && h.At != cluster.BeforeMark
+	})
 }
 
-// preparedFor is prepared for one process. An earlier process, or a service that this one requires, may also create its files.
+// prepared reports whether a hook or a resource agent may create or mount what is missing before a process starts.
+func (s *Subject) prepared() bool { return hasAgent(s) || s.hasSetupHook() }
+
+// precededBySetup reports whether a hook, an earlier process or a required service may create the files of a process.
+func (s *Subject) precededBySetup(p *cluster.ProcessSpec) bool {
+	return s.hasSetupHook() || len(s.Service.Requires) > 0 || p.Name != s.Service.Processes[0].Name
+}
+
+// preparedFor is prepared for one process.
 func (s *Subject) preparedFor(p *cluster.ProcessSpec) bool {
-	return s.prepared() || len(s.Service.Requires) > 0 || p.Name != s.Service.Processes[0].Name
+	return hasAgent(s) || s.precededBySetup(p)
 }
 
 // kernel returns a field of one of KernelFiles as a number.

@@ -275,7 +275,7 @@ func BeforeMove(f *Facts, target string) (out []api.VerifyFinding) {
 const maxOpen = 100
 
 // StillOpen returns the failures that have an alarm after a report. A manual verification adds only those that
-// block a move, because a failover would fail too. Any verification that covers a failure can clear it. A skipped check clears nothing.
+// end protection. Any verification that covers a failure can clear it. A skipped check clears nothing.
 func StillOpen(open []api.VerifyFinding, r *api.VerifyReport, ignore []string) (out []api.VerifyFinding) {
 	now := map[string]api.VerifyFinding{}
 	for _, f := range slices.Concat(r.Findings(api.VerifySkipped), r.Findings(api.VerifyFail)) {
@@ -294,7 +294,7 @@ func StillOpen(open []api.VerifyFinding, r *api.VerifyReport, ignore []string) (
 	table := Table()
 	for _, f := range r.Findings(api.VerifyFail) {
 		monitored := slices.ContainsFunc(table, func(c Check) bool { return c.ID == f.Check && c.Kind == Monitored })
-		if (r.Scheduled || f.BlocksMove) && !monitored && len(out) < maxOpen && !slices.ContainsFunc(out, func(o api.VerifyFinding) bool { return o.Key() == f.Key() }) {
+		if (r.Scheduled || EndsProtection(f)) && !monitored && len(out) < maxOpen && !slices.ContainsFunc(out, func(o api.VerifyFinding) bool { return o.Key() == f.Key() }) {
 			out = append(out, f)
 		}
 	}

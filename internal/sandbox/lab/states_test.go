@@ -262,8 +262,10 @@ func TestEveryStateHasACommandThatLeadsOut(t *testing.T) {
 	for _, s := range needNone {
 		known[s] = true
 	}
-	known["reason disk-full"] = true     // see TestAServiceWithAFullVolumeIsNotProtected
-	known["reason verify-failed"] = true // see TestVerifyFindsFaultsAndRefusesAMove
+	known["reason disk-full"] = true      // see TestAServiceWithAFullVolumeIsNotProtected
+	known["reason quorum-at-risk"] = true // see TestVerifyEachBrokenNeedEndsProtection
+	known["reason check-failed"] = true   // see TestAServiceThatItsStandbyCannotReachIsNotProtected
+	known["reason verify-failed"] = true  // see TestVerifyFindsFaultsAndRefusesAMove
 	for _, w := range rows {
 		// These reasons need two sites: see TestThePageAboutTwoSites and site_status_test.go.
 		twoSites := strings.HasPrefix(w.state, "reason site-") || strings.HasPrefix(w.state, "reason remote-")

@@ -51,6 +51,7 @@ type Machine struct {
 	// The fakes, under w.mu.
 	broken    map[string]bool // by service
 	gateDoubt string
+	logDelay  time.Duration
 	linkDown  bool
 	addresses []vip.Address
 	claimed   map[cluster.ServiceNo]bool
@@ -153,9 +154,16 @@ func (m *Machine) MissTimer(percent int) {
 	}))
 }
 
+// DelayLog delays each write to the Raft log.
+func (m *Machine) DelayLog(d time.Duration) { m.w.locked(func() { m.logDelay = d }) }
+
 func (m *Machine) newMember(c member.Config) (_ *member.Member, err error) {
 	c.Ballast, c.FirstLevel = -1, m.w.Level
 	m.onLate = c.OnLate
+	c.Slow = func() (d time.Duration) {
+		m.w.locked(func() { d = m.logDelay })
+		return d
+	}
 	m.member, err = member.New(c)
 	return m.member, err
 }

@@ -36,11 +36,19 @@ type network struct {
 	conns     map[*conn]bool
 	cut       map[[2]host]bool
 	off       map[host]bool
+	noConnect map[[2]host]bool
 }
 
 func newNetwork() *network {
 	return &network{listeners: map[string]*listener{}, ports: map[netip.AddrPort]*port{},
-		conns: map[*conn]bool{}, cut: map[[2]host]bool{}, off: map[host]bool{}}
+		conns: map[*conn]bool{}, cut: map[[2]host]bool{}, off: map[host]bool{}, noConnect: map[[2]host]bool{}}
+}
+
+// BlockConnections drops new TCP connections in one direction, like a stateful firewall, until unblock is called.
+func (w *World) BlockConnections(from, to *Machine) (unblock func()) {
+	pair := [2]host{hostOf(from.Addr), hostOf(to.Addr)}
+	w.net.change(func() { w.net.noConnect[pair] = true })
+	return func() { w.net.change(func() { delete(w.net.noConnect, pair) }) }
 }
 
 // passes requires mu.
@@ -106,7 +114,7 @@ func (n *network) connect(from, to netip.AddrPort, address string) (net.Conn, er
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	l := n.listeners[address]
-	if !n.passes(hostOf(from.Addr()), hostOf(to.Addr())) {
+	if pair := [2]host{hostOf(from.Addr()), hostOf(to.Addr())}; !n.passes(pair[0], pair[1]) || n.noConnect[pair] {
 		return nil, syscall.ETIMEDOUT
 	}
 	if l == nil || len(l.backlog) == cap(l.backlog) {

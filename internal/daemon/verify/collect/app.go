@@ -41,7 +41,7 @@ var reported = []string{"wildcard", "fsync", "full_page_writes", "synchronous_co
 	"netbiosname", "graceless", "grace_period", "lease_lifetime", "fsid_type", "filesystem_id", "lockmode"}
 
 func (a *app) collect(kind string) *verify.App {
-	a.out.Kind, a.set = kind, map[string]string{}
+	a.out.Kind, a.out.Files, a.set = kind, map[string]string{}, map[string]string{}
 	if a.process.Systemd != "" && slices.ContainsFunc(a.argv, func(arg string) bool { return strings.Contains(arg, "$") }) {
 		a.err = fmt.Errorf("the command line of %s depends on environment variables", a.process.Systemd)
 	} else {
@@ -115,6 +115,7 @@ func (a *app) main(given string, standard ...string) bool {
 
 // require notes a file that the application needs. A replica may be incomplete, so a file in a volume is never missing.
 func (a *app) require(path string) {
+	a.dependsOn(a.service, path)
 	if real := a.resolve(path); a.volumeOf(real) == nil {
 		if _, err := os.Stat(real); absent(err) && !slices.Contains(a.missing, path) {
 			a.missing = append(a.missing, path)
@@ -126,13 +127,31 @@ const maxConfigFiles = 200
 
 // load returns a configuration file without its comment lines.
 func (a *app) load(path string, required bool) []string {
+	lines, inVolume := a.readConfig(path, required)
+	if !inVolume {
+		a.content.WriteString(strings.Join(lines, "\n"))
+	}
+	return lines
+}
+
+// accessRules records the digest of a file that decides which clients may connect, and returns its lines.
+func (a *app) accessRules(path string) []string {
+	lines, inVolume := a.readConfig(path, false)
+	if !inVolume && len(lines) > 0 {
+		a.out.Files[path] = digest(strings.Join(lines, "\n"))
+	}
+	return lines
+}
+
+func (a *app) readConfig(path string, required bool) (lines []string, inVolume bool) {
 	if a.read++; a.read > maxConfigFiles || a.content.Len() > maxFile {
 		a.err = fmt.Errorf("the configuration of %s has more than %d files or %s", a.out.Kind, maxConfigFiles, human.Bytes(maxFile))
-		return nil
+		return nil, false
 	}
+	a.dependsOn(a.service, path)
 	real := a.resolve(path)
 	text, err := readFile(a.stored(real))
-	inVolume := a.volumeOf(real) != nil
+	inVolume = a.volumeOf(real) != nil
 	switch {
 	case absent(err) && !required:
 	case absent(err) && !inVolume:
@@ -140,11 +159,7 @@ func (a *app) load(path string, required bool) []string {
 	case err != nil:
 		a.err = err
 	}
-	lines := codeLines(text)
-	if !inVolume {
-		a.content.WriteString(strings.Join(lines, "\n"))
-	}
-	return lines
+	return codeLines(text), inVolume
 }
 
 // matching expands a pattern with a wildcard in its last element.

@@ -167,6 +167,9 @@ func (b *bed) newMachine(name, host string) *machine {
 		statfs:    unix.Statfs_t{Bsize: 4096, Blocks: 1 << 25, Bavail: 1 << 24, Files: 1 << 22, Ffree: 1 << 21},
 		inspected: map[verify.Aspect][]spec.Problem{verify.Features: nil, verify.Limits: nil, verify.Rivals: nil}}
 	m.Root, m.Group, m.Run = b.dir+"/"+name, "hanode", runCommand
+	m.AgentDefaults = func(context.Context, string) (map[string]string, error) {
+		return map[string]string{"binary": b.dir + "/app", "user": "app", "config": "/etc/my.cnf"}, nil
+	}
 	for path, text := range healthyRoot {
 		b.put(m, path, strings.ReplaceAll(text, "@N@", name))
 	}

@@ -28,6 +28,8 @@ type Machine struct {
 
 	Run         func(context.Context, Command) (verify.Exit, error)
 	UnitCommand func(unit string) []string
+	// AgentDefaults returns the default values of the parameters of an OCF agent.
+	AgentDefaults func(ctx context.Context, agent string) (map[string]string, error)
 	// Inspect returns what apply finds in the aspects that spec.Validate does not cover.
 	Inspect  func(ctx context.Context, services []cluster.ServiceSpec, beforeMove bool) map[verify.Aspect][]spec.Problem
 	Statfs   func(string, *unix.Statfs_t) error
@@ -58,13 +60,15 @@ type Request struct {
 	Spec       *cluster.Spec
 	Services   []Service
 	BeforeMove bool // only what the blocking checks need
+	Recheck    bool // in addition, all verify blocks of the services, and Deployment.Inputs
 }
 
 // collection is one run of Collect. It reads what several services share only once.
 type collection struct {
 	*Machine
 	Request
-	memo sync.Map
+	memo   sync.Map
+	inputs sync.Map // the stamp of each input
 }
 
 func once[T any](c *collection, key string, f func() T) T {
@@ -137,10 +141,15 @@ func (m *Machine) Collect(ctx context.Context, r Request) *verify.Node {
 				d.Why = err.Error()
 			}
 			<-slots
+			d.Inputs = map[string]string{}
 			d.Active, d.Unready, d.User = sv.Active, sv.Unready, <-user
 		})
 	}
 	all.Wait()
+	for key, version := range c.inputs.Range {
+		in := key.(input)
+		node.Services[in.service].Inputs[in.path] = version.(string)
+	}
 	return node
 }
 
@@ -152,7 +161,7 @@ func (c *collection) userChecks(ctx context.Context, slots chan struct{}, blocks
 	for _, v := range blocks {
 		env := []string{"HANODE_NODE=" + c.Env.Name, "HANODE_CHECK=" + v.Name}
 		if sv != nil {
-			if !v.RunsOn(sv.Active) || c.BeforeMove && (sv.Active || !v.BeforeMove) {
+			if !v.RunsOn(sv.Active) || c.BeforeMove && !c.Recheck && (sv.Active || !v.BeforeMove) {
 				continue
 			}
 			env = append(env, "HANODE_SERVICE="+sv.Spec.Name, "HANODE_ROLE="+map[bool]string{true: "active", false: "standby"}[sv.Active])

@@ -48,7 +48,10 @@ func (a *app) postgres() {
 	for key, value := range overrides {
 		a.set[key] = value
 	}
-	a.require(absolute(data, cmp.Or(a.set["hba_file"], filepath.Dir(a.out.Config)+"/pg_hba.conf")))
+	hba := absolute(data, cmp.Or(a.set["hba_file"], filepath.Dir(a.out.Config)+"/pg_hba.conf"))
+	a.require(hba)
+	a.postgresRules(hba)
+	a.postgresRules(absolute(data, cmp.Or(a.set["ident_file"], filepath.Dir(a.out.Config)+"/pg_ident.conf")))
 	if slices.Contains([]string{"on", "true", "yes", "1"}, a.set["ssl"]) {
 		a.require(absolute(data, cmp.Or(a.set["ssl_cert_file"], "server.crt")))
 		a.require(absolute(data, cmp.Or(a.set["ssl_key_file"], "server.key")))
@@ -68,6 +71,24 @@ func (a *app) postgres() {
 	}
 	stored := a.stored(a.resolve(data))
 	a.out.Versions, a.out.DataMode, a.out.PIDReused = verify.Of(a.postgresVersions(stored)), verify.Of(modeOf(stored)), verify.Of(a.reusedPID(stored))
+}
+
+// postgresRules reads pg_hba.conf or pg_ident.conf, with the files that it includes by a directive or as @FILE.
+func (a *app) postgresRules(path string) {
+	for _, line := range a.accessRules(path) {
+		words := strings.Fields(strings.ReplaceAll(uncomment(line, "#"), ",", " "))
+		for i, word := range words {
+			file := absolute(filepath.Dir(path), unquote(strings.TrimPrefix(word, "@")))
+			switch {
+			case i == 1 && words[0] == "include_dir":
+				for _, p := range a.matching(file + "/*.conf") {
+					a.postgresRules(p)
+				}
+			case i == 1 && (words[0] == "include" || words[0] == "include_if_exists"), len(word) > 1 && word[0] == '@':
+				a.postgresRules(file)
+			}
+		}
+	}
 }
 
 func splitList(text string) []string {
@@ -201,6 +222,11 @@ func (a *app) redis() {
 		a.set[key] = value
 	}
 	a.data(absolute(a.process.Dir, a.set["dir"]))
+	if acl := a.set["aclfile"]; acl != "" {
+		acl = absolute(absolute(a.process.Dir, a.set["dir"]), acl)
+		a.require(acl)
+		a.accessRules(acl)
+	}
 	for word := range strings.FieldsSeq(a.set["bind"]) {
 		optional, ok := strings.CutPrefix(word, "-") // Redis starts without such an address
 		if !ok || optional == "::1" {

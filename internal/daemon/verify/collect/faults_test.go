@@ -113,6 +113,8 @@ var memberFaults = []fault{
 	planted("member.reachable", fail, func(b *bed) { b.f.Status.Members[2].State = api.MemberSilent }),
 	planted("member.quorum", fail, func(b *bed) { b.f.Status.Cluster.Quorum = false }),
 	planted("member.quorum-margin", fail, func(b *bed) { b.f.Status.Cluster.Votes.Heard = 2 }),
+	planted("member.can-vote", fail, raised("cannot-vote", "w")),
+	planted("network.tcp", fail, raised("connection-failed", "a/w")),
 	planted("member.odd-votes", warn, func(b *bed) { b.f.Status.Cluster.Votes = api.Votes{Heard: 4, Total: 4, Needed: 3} }),
 	planted("member.joined", warn, func(b *bed) { b.memberB().State = api.MemberJoining }),
 	planted("member.healthy", warn, func(b *bed) { b.health.Unhealthy = "the daemon keeps missing its timers" }),
@@ -288,6 +290,10 @@ var programFaults = []fault{
 	planted("program.unit-control", fail, func(b *bed) {
 		b.b.Env.Startable = func(string) []spec.Problem { return []spec.Problem{{What: "the unit is masked"}} }
 	}, asUnit),
+	planted("program.agent-files", refuse, func(b *bed) { b.remove("app") }, asAgent),
+	planted("program.agent-files", refuse, func(b *bed) { b.remove("my.cnf") }, asAgent),
+	planted("program.agent-accounts", refuse, func(b *bed) { b.b.uids["app"]++ }, asAgent),
+	planted("program.agent-accounts", refuse, func(b *bed) { delete(b.b.uids, "app") }, asAgent),
 	planted("program.agents", fail, func(b *bed) { b.b.Env.Agent = func(string, string) error { return errors.New("no such agent") } },
 		func(b *bed) { b.p.Start, b.p.OCF = nil, "heartbeat:Dummy" }),
 	planted("program.other-requirements", fail, func(b *bed) {
@@ -421,4 +427,8 @@ var recoveryFaults = []fault{
 		b.b.Env.Disk = func(string, *cluster.DiskSpec) error { return errors.New("the device does not exist") }
 	},
 		func(b *bed) { b.sv.Disks = []cluster.DiskSpec{{Name: "san", Device: "/dev/sdx", Path: b.dir + "/san"}} }),
+}
+
+func asAgent(b *bed) {
+	b.p.Start, b.p.OCF, b.p.Params = nil, "heartbeat:mysql", map[string]string{"config": b.file("my.cnf", "")}
 }

@@ -216,8 +216,10 @@ func (c *collection) digestOfFirst(paths ...string) (string, error) {
 // clockSynced uses the same criterion as timedatectl: the kernel's estimate of the maximum error is below its cap of 16 s.
 func (c *collection) clockSynced() (bool, error) {
 	var t unix.Timex
-	_, err := c.Adjtimex(&t)
-	return t.Maxerror < 16_000_000, err
+	if _, err := c.Adjtimex(&t); err != nil {
+		return false, fmt.Errorf("cannot read whether the clock is synchronized (adjtimex): %w", err)
+	}
+	return t.Maxerror < 16_000_000, nil
 }
 
 func (c *collection) bootOffset() (bool, error) {

@@ -29,6 +29,10 @@ func (c *collection) program(ctx context.Context, sv *cluster.ServiceSpec, p *cl
 	if p.Systemd != "" {
 		argv = cluster.Program(c.UnitCommand(p.Systemd))
 	}
+	if p.OCF != "" {
+		out.Agent = c.agent(ctx, sv, p)
+	}
+	c.dependsOn(sv, p.EnvFile)
 	if p.EnvFile != "" {
 		text, err := readFile(c.stored(c.resolve(p.EnvFile)))
 		if out.EnvDigest = verify.Of(digest(text), err); absent(err) && c.volumeOf(c.resolve(p.EnvFile)) == nil {
@@ -47,6 +51,7 @@ func (c *collection) program(ctx context.Context, sv *cluster.ServiceSpec, p *cl
 			out.Argv = podmanOptions(argv)
 		}
 	}
+	c.dependsOn(sv, argv[0])
 	path := c.resolve(argv[0])
 	b := once(c, "executable "+path, func() executable { return c.executable(path) })
 	out.Build, out.Format, out.Interpreter = b.build, b.format, b.interpreter

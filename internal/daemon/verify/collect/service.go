@@ -23,6 +23,9 @@ import (
 
 func (c *collection) deployment(ctx context.Context, s Service) verify.Deployment {
 	sv := s.Spec
+	if len(sv.Processes) > 0 {
+		c.dependsOn(sv, systemInputs...)
+	}
 	d := verify.Deployment{Problems: c.validate(ctx, sv)}
 	env := c.Env
 	if c.BeforeMove {

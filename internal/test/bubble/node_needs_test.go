@@ -1,0 +1,104 @@
+package bubble_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/test/bubble"
+)
+
+// reasonWithin15s waits until the local status of each node has, or no longer has, a reason against the protection of db.
+func reasonWithin15s(w *bubble.World, reason string, want bool, nodes ...*bubble.Machine) {
+	w.Helper()
+	const step = 500 * time.Millisecond
+	left := 15 * time.Second
+	for _, m := range nodes {
+		for ; ; time.Sleep(step) {
+			db := bubble.Do(m, api.OpStatus, api.StatusQuery{Local: true}).Service("db")
+			if slices.Contains(db.ProtectionReasons, reason) == want && (db.Protection != api.Protected) == want {
+				break
+			} else if left -= step; left < 0 {
+				w.Fatalf("%s shows %s %v; want %s: %v", m.Name, db.Protection, db.ProtectionReasons, reason, want)
+			}
+		}
+	}
+}
+
+func TestBlockedConnectionsInAnyDirectionEndProtection(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b, witness := startDB(w, "", "")
+		for _, pair := range [][2]*bubble.Machine{{a, b}, {b, a}, {a, witness}, {witness, a}, {b, witness}, {witness, b}} {
+			unblock := w.BlockConnections(pair[0], pair[1])
+			reasonWithin15s(w, api.ReasonQuorumAtRisk, true, a, b)
+			awaitAlarm(w, a, alarm.ConnectionFailed, fmt.Sprintf("from %s to %s (%s:", pair[0].Name, pair[1].Name, pair[1].Addr))
+			unblock()
+			reasonWithin15s(w, api.ReasonQuorumAtRisk, false, a, b)
+		}
+	})
+}
+
+func TestAWitnessWithAStalledLogEndsProtection(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b, witness := startDB(w, "", "")
+		witness.DelayLog(3 * time.Second)
+		reasonWithin15s(w, api.ReasonQuorumAtRisk, true, a, b)
+		awaitAlarm(w, b, alarm.CannotVote, "w cannot write")
+		witness.DelayLog(0)
+		reasonWithin15s(w, api.ReasonQuorumAtRisk, false, a, b)
+	})
+}
+
+func TestOutagesOfAMemberAreNoFailedConnections(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, _, witness := startDB(w, "", "")
+		for _, change := range []func(){func() { w.Isolate(witness) }, w.Heal, witness.Stop, witness.Start, func() { w.Kill(witness) }, witness.Start} {
+			change()
+			for range 12 {
+				if time.Sleep(time.Second); hasAlarm(a, alarm.ConnectionFailed, "") || hasAlarm(a, alarm.CannotVote, "") {
+					w.Fatalf("false alarm: %+v", a.Status().Alarms)
+				}
+			}
+		}
+	})
+}
+
+func TestAStandbyIsVerifiedAtApplyAndWhenItsFilesChange(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		var licensed atomic.Bool
+		w.OnProgram("license", func(c bubble.Call) (int, string) {
+			if c.Node == "b" && !licensed.Load() {
+				return 1, "no license"
+			}
+			return 0, ""
+		})
+		app := filepath.Join(w.TempDir(), "app")
+		w.Must(os.WriteFile(app, []byte("#!/bin/sh\n"), 0o755))
+		nodes := w.Site("paris", "a", "b", "w")[:2]
+		process := fmt.Sprintf("process \"app\" { start = [%q] }\n", app)
+		out := nodes[0].Apply(dbSpec(process+`verify "license" { exec = ["/bin/true", "license"] }`, ""))
+		if db := nodes[0].Service("db"); !strings.Contains(out.Text, "no license") || db.Protection == api.Protected {
+			w.Fatalf("apply says %q, and db is %s", out.Text, db.Protection)
+		}
+		licensed.Store(true)
+		reasonWithin15s(w, api.ReasonVerifyFailed, false, nodes...)
+
+		runs := len(w.Calls("license"))
+		if time.Sleep(20 * time.Second); len(w.Calls("license")) != runs {
+			w.Error("the checks ran again although nothing has changed")
+		}
+		licensed.Store(false)
+		w.Must(os.WriteFile(app, []byte("#!/bin/sh\n# upgraded\n"), 0o755))
+		reasonWithin15s(w, api.ReasonVerifyFailed, true, nodes...)
+		awaitAlarm(w, nodes[0], alarm.VerifyFailed, "db on b")
+		nodes[0].Apply(dbSpec(process, ""))
+		reasonWithin15s(w, api.ReasonVerifyFailed, false, nodes...)
+	})
+}
