@@ -117,8 +117,7 @@ func TestTheAlarmTheIncidentAndTheAvailabilityAgreeOnAnOutage(t *testing.T) {
 		mentions(w, b.Status().Headline, "Level:crit", "db is down.")
 		time.Sleep(20 * time.Second)
 		ping.Store(0)
-		awaitProtected(w, a)
-		time.Sleep(5 * time.Second)
+		time.Sleep(20 * time.Second) // without requests for the status, which would date the recovery for the incident
 		in := bubble.Do(a, api.OpIncident, "")
 		down := bubble.Do(a, api.OpAvailability, api.AvailabilityQuery{}).Services[0].DownMs
 		if in.Active() || down.D() < 35*time.Second || (in.LongestOutageMs-down).D().Abs() > 10*time.Millisecond {
