@@ -48,7 +48,33 @@ func (p *proc) runPromote(r *run) {
 	if timeout <= 0 {
 		timeout = time.Minute
 	}
-	p.command("promote", p.spec.Promote, timeout, func(err error) { p.answer(&waiting, err) })
+	p.command("promote", p.spec.Promote, timeout, func(err error) {
+		// With ready = "checks", nothing shows that a new standby accepts commands: its checks may need the promotion.
+		starting := p.spec.Ready == "checks" && rt.Now().Sub(r.started) < p.spec.StartTimeout
+		if err == nil || !starting || p.run != r || !p.want {
+			p.answer(&waiting, err)
+			return
+		}
+		p.promoting = append(p.promoting, waiting...)
+		p.retryPromote(r, err)
+	})
+}
+
+// promoteRetry is the pause before a promote command is repeated.
+const promoteRetry = 250 * time.Millisecond
+
+func (p *proc) retryPromote(r *run, last error) {
+	p.after(promoteRetry, func() {
+		switch {
+		case p.run != r:
+		case p.role != Active || p.s.killGen.Load() > p.gen:
+			p.answer(&p.promoting, last)
+		case p.commands > 0: // the cgroup of the last attempt still exists
+			p.retryPromote(r, last)
+		default:
+			p.runPromote(r)
+		}
+	})
 }
 
 // demote is the actor's part of Supervisor.Demote.
