@@ -105,9 +105,9 @@ const maxWords = 200 // bytes
 
 // Words are what one run of a program has printed last. Its end is often known before its last line has been read.
 type Words struct {
-	mu   sync.Mutex
-	line string
-	all  chan struct{} // closed when nothing more can come
+	mu    sync.Mutex
+	lines []string
+	all   chan struct{} // closed when nothing more can come
 }
 
 // NewWords are those of a program that has said nothing yet.
@@ -121,13 +121,13 @@ func (w *Words) Note(line []byte) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.line = text
+	w.lines = append(w.lines[max(len(w.lines)+1-launch.SummaryLines, 0):], text)
 }
 
 // End is called once, when all that was printed has been noted.
 func (w *Words) End() { close(w.all) }
 
-// Last is the last line of a program that has ended; "": it said nothing, or its output goes elsewhere. It waits until all of the output has been read, but no longer than most:
+// Last summarizes the last lines of a program that has ended; "": it said nothing, or its output goes elsewhere. It waits until all of the output has been read, but no longer than most:
 // somebody else may hold the other end of the pipe.
 func (w *Words) Last(most time.Duration) string {
 	if w == nil {
@@ -143,5 +143,5 @@ func (w *Words) Last(most time.Duration) string {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.line
+	return launch.Summary(w.lines)
 }

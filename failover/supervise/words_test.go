@@ -2,6 +2,7 @@ package supervise
 
 import (
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -63,4 +64,20 @@ func TestTheLastLineIsAwaited(t *testing.T) {
 			t.Errorf("got %q, and then %q", now, later)
 		}
 	})
+}
+
+func TestTheLastOutputIncludesTheCause(t *testing.T) {
+	for output, want := range map[string]string{
+		"LOG: could not bind IPv6|FATAL: bad key|LOG: shut down": "FATAL: bad key ... LOG: shut down",
+		"starting|cannot read app.conf":                          "cannot read app.conf",
+		"ERROR: long ago|1|2|3|4|5|bye":                          "bye",
+	} {
+		w := NewWords()
+		for line := range strings.SplitSeq(output, "|") {
+			w.Note([]byte(line))
+		}
+		if got := w.Last(0); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
 }
