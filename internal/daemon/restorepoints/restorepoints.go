@@ -236,16 +236,39 @@ func (b *Catalog) RecorderError(ctx context.Context, q api.PointQuery, err error
 		return &api.Error{Code: api.CodeUsage, What: miss.Text(zone), Do: "select the restore point by its time, or use another node's archive"}
 	case miss.Kind == delta.Ambiguous:
 		return &api.Error{Code: api.CodeUsage, What: miss.Text(zone), Do: "repeat the command with one of these positions"}
+	case miss.Kind == delta.NoBookmark && len(miss.Near) > 0:
+		return &api.Error{Code: api.CodeNotFound, What: miss.Text(zone), Why: "a diverged restore point can be selected only by its position",
+			Do: "repeat the command with " + delta.FormatPosition(miss.Near[0].Pos) + " instead of " + miss.When.Bookmark}
 	}
 	what := miss.Text(zone)
 	do := "choose a time within a range; for a range on another node, run the command there. hanode rewind list " + q.Service + " also shows gaps and bookmarks"
 	if miss.Kind == delta.NoBookmark {
 		do = "see the bookmarks with hanode rewind list " + q.Service
+		if a, point := b.findBookmark(ctx, q.Service, miss.When.Bookmark); a != nil {
+			what = fmt.Sprintf("the bookmark %s is in the archive on %s", point.Bookmark, a.Node)
+			do = fmt.Sprintf("to copy files from it, run hanode rewind open %s %s on %s", q.Service, point.When, a.Node)
+			if a.Site != "" {
+				do += ". To rewind to it, first move the service to " + a.Site
+			}
+		}
 	}
 	if t := miss.When.Times; len(t) > 0 && t[0] > time.Now().Unix() {
 		what = delta.FormatTime(time.Unix(t[0], 0).In(zone)) + " is in the future"
 	}
 	return &api.Error{Code: api.CodeNotFound, What: fmt.Sprintf("%s has no such restore point of %s: %s", b.Self, q.Service, what), Why: b.rangesText(ctx, q.Service, zone), Do: do}
+}
+
+// findBookmark looks for a bookmark in the archives of the other nodes. The archive is nil if none has it.
+func (b *Catalog) findBookmark(ctx context.Context, service, name string) (in *api.Archive, point api.RestorePoint) {
+	list, err := b.Archives(ctx, service)
+	for i := 0; err == nil && in == nil && i < len(list.Nodes); i++ {
+		for _, p := range list.Nodes[i].Bookmarks {
+			if p.Bookmark == name && list.Nodes[i].Node != b.Self {
+				in, point = &list.Nodes[i], p
+			}
+		}
+	}
+	return in, point
 }
 
 // rangesText says which node has which restore points.

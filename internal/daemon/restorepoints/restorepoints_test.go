@@ -11,6 +11,7 @@ import (
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/daemontest"
+	"github.com/hanode/hanode/replication/delta"
 	"github.com/hanode/hanode/replication/recorder"
 )
 
@@ -25,6 +26,8 @@ type rig struct {
 	catalog *Catalog
 	siteErr error
 	socket  string
+
+	remoteBookmarks []api.RestorePoint
 }
 
 func newRig(t *testing.T) *rig {
@@ -46,7 +49,7 @@ func (r *rig) Status(string) (recorder.Status, error) {
 }
 
 func (r *rig) Call(_ context.Context, _, node, _ string, _, reply any) error {
-	*reply.(*api.Archive) = api.Archive{Node: node}
+	*reply.(*api.Archive) = api.Archive{Node: node, Bookmarks: r.remoteBookmarks}
 	return r.siteErr
 }
 
@@ -87,4 +90,17 @@ func TestTheLagOfAnArchiveIsUnknownUntilItHasBeenCurrent(t *testing.T) {
 		st.Current = time.Now().Add(-time.Second)
 		expect(t, daemontest.Show(new(Catalog).summarize(&st, nil)), "LagMs:1s")
 	})
+}
+
+func TestAMissingBookmarkSaysHowToReachIt(t *testing.T) {
+	miss := func(near ...delta.Found) func(string, func(*rig), ...string) {
+		return daemontest.Cases(t, newRig, func(r *rig) string {
+			err := &delta.Miss{Kind: delta.NoBookmark, When: delta.When{Bookmark: "m"}, Near: near}
+			return result(nil, r.catalog.RecorderError(r.ctx, api.PointQuery{Service: "db"}, err))
+		})
+	}
+	miss(delta.Found{Diverged: true})("diverged", nil, "error(not-found)", "with 0.0.0 instead of m", "!no such")
+	miss()("nowhere", nil, "error(not-found)", "there is no bookmark named m")
+	miss()("at the other site", func(r *rig) { r.remoteBookmarks = []api.RestorePoint{{Bookmark: "m", When: "1.2.3"}} },
+		"error(not-found)", "hanode rewind open db 1.2.3 on x", "!no bookmark")
 }
