@@ -90,7 +90,7 @@ func fromMove(m Move, spec *cluster.ServiceSpec) Forecast {
 	}
 	last := fmt.Sprintf("the last %s (D-%d)", m.Kind, m.ID)
 	switch {
-	case !provesReadiness(spec):
+	case !ProvesReadiness(spec):
 		f.Basis, f.Start = Partial, 0
 		f.Text = fmt.Sprintf("at least %s, measured at %s until the processes were started. %s", human.Duration(end), last, noCheck)
 	case hasHook(spec, "before-stop"):
@@ -113,7 +113,7 @@ func fromStart(m Move, spec *cluster.ServiceSpec) Forecast {
 	f := Forecast{Basis: Partial, Outage: took, Start: took, Decision: m.ID}
 	f.Text = fmt.Sprintf("at least %s, measured at the last start (D-%d). No measured stop is in the recent history", human.Duration(took), m.ID)
 	switch {
-	case !provesReadiness(spec):
+	case !ProvesReadiness(spec):
 		f.Start, f.Text = 0, f.Text+". "+noCheck
 	case spec.Hot(): // the standby may have had to start first
 		return unknown("no switchover to the hot standby is in the recent history")
@@ -132,7 +132,7 @@ func betweenSites(h *History, spec *cluster.ServiceSpec) Forecast {
 			continue
 		case !since.precedes(m):
 			return unknown(since.why)
-		case !provesReadiness(spec):
+		case !ProvesReadiness(spec):
 			return Forecast{Basis: Partial, Outage: m.Ready, Stop: m.Stopped, Decision: m.ID,
 				Text: fmt.Sprintf("at least %s, measured at the last site switchover (D-%d) until the processes were started. %s", human.Duration(m.Ready), m.ID, noCheck)}
 		}

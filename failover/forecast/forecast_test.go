@@ -54,6 +54,8 @@ func TestAForecastIsAValidMeasurementOrUnknown(t *testing.T) {
 		{name: "no spec", text: "not in the spec"},
 		{name: "only started", specs: first(), moves: []Move{started}, basis: Partial, outage: 3000 * ms, text: "at least 3 s, measured at the last start (D-2). No measured stop is in the recent history"},
 		{name: "switched over", specs: first(), moves: []Move{switched, started}, basis: Measured, outage: 4600 * ms, text: "about 4.6 s, measured at the last switchover (D-5)"},
+		{name: "ready only after start_timeout", specs: first(func(s *cluster.ServiceSpec) { s.Processes[0].StartTimeout = time.Second }),
+			moves: []Move{switched}, text: "was interrupted"},
 		{name: "a later failover", specs: first(), moves: []Move{failed, switched}, basis: Measured, outage: 4600 * ms},
 		{name: "only a failover", specs: first(), moves: []Move{failed}, text: "after the last failure took 40 s"},
 		{name: "the last start never became ready", specs: first(), moves: []Move{unready, switched}, text: "has not finished"},

@@ -12,7 +12,7 @@ import (
 type History struct {
 	Specs    []Spec             // newest first; the first one is in force
 	Moves    map[string][]Move  // by service, newest first
-	Failures map[string][]int64 // by service: when it was found down, or was stopped or restarted by a command
+	Failures map[string][]int64 // by service: when it was found down, had a process restarted, or was stopped or restarted by a command
 }
 
 // Spec is one version of the spec.
@@ -63,7 +63,7 @@ func (h *History) starts(spec *cluster.ServiceSpec) (valid []Move, whyNone strin
 		case m.Ready == 0 && newest: // older measurements would promise what the service may no longer do
 			return nil, "the last start of the service was not measured or has not finished"
 		case m.Ready == 0:
-		case h.interrupted(spec.Name, m):
+		case h.interrupted(spec.Name, m), overran(spec, m):
 			whyNone = "the last start of the service was interrupted"
 		default:
 			valid = append(valid, m)
@@ -77,6 +77,18 @@ func (h *History) starts(spec *cluster.ServiceSpec) (valid []Move, whyNone strin
 func (h *History) interrupted(service string, m Move) bool {
 	ready := m.At + (m.Ready - m.Granted).Milliseconds()
 	return slices.ContainsFunc(h.Failures[service], func(at int64) bool { return m.At < at && at < ready })
+}
+
+// overran reports whether a start took longer than the spec allows. It has then failed at least once.
+func overran(spec *cluster.ServiceSpec, m Move) bool {
+	var limit time.Duration
+	for _, p := range spec.Processes {
+		limit += p.StartTimeout
+	}
+	for _, h := range spec.Hooks {
+		limit += h.Timeout
+	}
+	return limit > 0 && m.Granted > 0 && m.Ready-m.Granted > limit
 }
 
 // horizon is the version of the spec before which measurements are not valid.
@@ -120,8 +132,8 @@ func startsAlike(a, b *cluster.ServiceSpec) bool {
 		slices.EqualFunc(a.Memories, b.Memories, func(p, q cluster.MemorySpec) bool { return p.Size == q.Size })
 }
 
-// provesReadiness reports whether "ready" means that clients are served, and not only that the processes were started.
-func provesReadiness(s *cluster.ServiceSpec) bool {
+// ProvesReadiness reports whether "ready" means that clients are served, and not only that the processes were started.
+func ProvesReadiness(s *cluster.ServiceSpec) bool {
 	return checked(s, "active") || !slices.ContainsFunc(s.Processes, func(p cluster.ProcessSpec) bool { return p.Ready != "notify" })
 }
 

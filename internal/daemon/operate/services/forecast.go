@@ -34,6 +34,11 @@ func (b *Handlers) History() *forecast.History {
 			}
 		}
 	}
+	for _, e := range s.Events {
+		if e.Kind == "process-restarted" {
+			h.Failures[e.Object] = append(h.Failures[e.Object], e.At)
+		}
+	}
 	for _, v := range slices.Backward(versions) {
 		spec, err := cluster.DecodeSpec(v.Compiled)
 		if err != nil {
