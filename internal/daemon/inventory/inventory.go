@@ -75,7 +75,7 @@ func (b *Surveyor) settledInventory(ctx context.Context, service string) loss.In
 		inv, t := b.Inventory(ctx, service), b.Cluster.Snapshot().Tenant(service)
 		starting := !t.Stopped && (t.Here || t.Heard) && len(inv.Replicas) > 0 &&
 			!slices.ContainsFunc(inv.Replicas, func(r loss.Replica) bool { return r.Active })
-		if !starting || time.Now().After(deadline) {
+		if !starting || b.awaitsOperator(service) || time.Now().After(deadline) {
 			return inv
 		}
 		select {
@@ -84,6 +84,21 @@ func (b *Surveyor) settledInventory(ctx context.Context, service string) loss.In
 		case <-time.After(100 * time.Millisecond):
 		}
 	}
+}
+
+// awaitsOperator reports whether a service has lost its active node, and does not start until an operator allows it.
+func (b *Surveyor) awaitsOperator(service string) bool {
+	c := b.Cluster.Detail(service)
+	s := c.State().ServiceByName(service)
+	if s == nil {
+		return false
+	}
+	look, ok := c.Look(s.No)
+	if !ok || look.Awaits == "" {
+		return false
+	}
+	holder := c.View().Member(s.Lock.Holder.Node)
+	return look.Facts.Released || look.Facts.Reports[s.Lock.Holder.Node].Unhealthy || holder != nil && holder.Inc != s.Lock.Holder.Inc
 }
 
 // Inventories is Inventory for the services that a command affects. It waits briefly for one that
