@@ -8,7 +8,9 @@ var (
 		Section: ServiceSection,
 		Meaning: "No node is serving the service, or it is not running on its active node because its program keeps " +
 			"exiting or was not ready within `start_timeout`. The alarm includes the last line of the program's " +
-			"output.",
+			"output. " +
+			"It is also raised for a service that is still starting after 10 s without serving clients, or after " +
+			"30 s if an operator moved or restarted it.",
 		Action: "Run the command in the alarm for details. See " +
 			"[A service fails to start](../troubleshooting/service-failures.md#a-service-fails-to-start).",
 		Clears: "When the service is running again"})
@@ -140,7 +142,7 @@ var (
 		Meaning: "The checks of the service cannot be run.",
 		Action:  "Fix the check in the spec."})
 
-	// The object of CheckWarning and CheckNotRun is SERVICE/CHECK.
+	// The object of CheckWarning, CheckFailed and CheckNotRun is SERVICE/CHECK.
 	CheckWarning = declare(Kind{Code: "check-warning", Severity: Warn, Ends: WithService,
 		Text: "check {object} on {node} reports a {output}",
 		Remedy: "correct what the check reports, then repeat it with hanode check run {object}. A warning does not " +
@@ -149,6 +151,17 @@ var (
 		Meaning: "A check reports a [warning](../guides/checks.md#warnings-and-missing-results), such as a degraded " +
 			"RAID array.",
 		Action: "Fix the cause. The service keeps running."})
+
+	CheckFailed = declare(Kind{Code: "check-failed", Severity: Warn, Ends: WithService,
+		Text:    "the standby {node} cannot use the service at its virtual IP, so clients may be affected too: check {name}: {output}",
+		Remedy:  "check the firewall and the listen address on the active node, and the network between the nodes",
+		Section: ServiceSection,
+		Meaning: "A check fails without causing a restart or a move. Either a standby checks the virtual IP, or the " +
+			"check has not passed since it was [changed](../guides/checks.md#changing-a-check).",
+		Action: "Test the service from a client. Fix the network or the check."})
+	CheckUnproven = variant(CheckFailed,
+		"a changed check has never passed on {node}, and would fail the next start of the service: check {name}: {output}",
+		"correct the check with hanode spec edit")
 
 	CheckNotRun = declare(Kind{Code: "check-not-run", Severity: Warn, Ends: WithService,
 		Text: "check {object} on {node} was {output}",

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -50,10 +51,15 @@ const judgeEvery = 500 * time.Millisecond
 
 // keepJudging judges from time to time, until ctx ends.
 func (s *Runner) keepJudging(ctx context.Context) {
+	ignored := ignoredFailures{}
 	rt.Every(ctx, judgeEvery, func() {
 		s.judgeChecks("checks ok")
+		ignored.report(s)
 		s.retryEverywhere()
 	})
+	for check := range ignored {
+		ignored.clear(s, check)
+	}
 }
 
 // judgeChecks decides what the checks say of the service. They condemn only after it has been ready once in this tenure, or after the
@@ -65,6 +71,7 @@ func (s *Runner) judgeChecks(news string) {
 	for k, v := range s.checks {
 		all[k] = v
 	}
+	s.excuseTrial(all)
 	spec := s.Spec()
 	specs, healthy := s.unpaused(spec.Checks), spec.Healthy
 	ready := agent.Ready(all, specs, healthy, s.role())
@@ -233,7 +240,11 @@ func (s *Runner) runChecks(ctx context.Context) {
 	}()
 	defer func() { cancel(); <-judging }()
 	err := agent.Run(ctx, checks, agent.Deps{Log: s.w.Log, Turn: s.w.Turn, Wake: s.probeNow, Now: s.w.Now, Role: s.role, Life: s.life.Load, Paused: s.checkPaused, Heard: s.Heartbeats(), Group: s.Group, Service: s.Spec,
-		Env: []string{"HANODE_SERVICE=" + s.Name, "HANODE_NODE=" + s.w.Node}}, s.onCheck)
+		Env: []string{"HANODE_SERVICE=" + s.Name, "HANODE_NODE=" + s.w.Node}}, func(c agent.Status) {
+		if reflect.DeepEqual(checks, s.Spec().Checks) { // a late result of a replaced check must not end a trial
+			s.onCheck(c)
+		}
+	})
 	for _, c := range checks {
 		s.raiseCheckAlarms(agent.Status{Name: c.Name})
 	}

@@ -37,6 +37,7 @@ type World struct {
 	MoveOf    func(context.Context, cluster.ServiceNo, cluster.Epoch) *Move // what the log says of the move that made an epoch; nil: nothing
 	ArrivedAt func(service string, e cluster.Epoch) string                  // this site's name if HasArrived; else ""
 	IsStopped func(cluster.ServiceNo) bool                                  // by order of an operator
+	IsServed  func(cluster.ServiceNo) bool                                  // a node of this site reports that it serves clients; may be nil
 	Barred    func(cluster.ServiceNo) string                                // see decide.Core.Barred
 
 	Event func(state.Event) // adds to the cluster's events, without blocking; may be nil
@@ -115,6 +116,7 @@ type course struct {
 type condition struct {
 	health   healthState
 	outage   outage
+	trial    trial
 	checks   map[string]agent.Status
 	restarts []time.Time // for failed checks, of late
 	asked    uint64      // restarted when the last restart for a failed check is done
@@ -232,6 +234,7 @@ func (s *Runner) setSpec(spec cluster.ServiceSpec) {
 	}
 	s.mu.Lock()
 	s.checks = nil
+	s.beginTrial(old.Checks, spec.Checks)
 	s.mu.Unlock()
 	select {
 	case s.rechecks <- struct{}{}:

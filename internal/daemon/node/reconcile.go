@@ -216,7 +216,9 @@ func (n *Node) startService(w wanted) (err error) {
 	if err != nil {
 		return err
 	}
-	run, err := n.newRunner(service.Config{No: w.no, Spec: w.spec, PausedChecks: w.paused, Incarnation: n.dir.Inc, Group: g, World: n.world()})
+	world := n.world()
+	world.IsServed = n.isServed
+	run, err := n.newRunner(service.Config{No: w.no, Spec: w.spec, PausedChecks: w.paused, Incarnation: n.dir.Inc, Group: g, World: world})
 	if err != nil {
 		return err
 	}

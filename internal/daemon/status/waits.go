@@ -201,9 +201,11 @@ func reached(v *api.Service, goal string) bool {
 	return active && (v.ProtectionWithinSite() == api.Protected || goal == api.WaitInSync && hasInSyncStandby(v))
 }
 
-// hasInSyncStandby reports whether a service would be protected within its site if it had free space and needed no approval.
+// hasInSyncStandby reports whether a service would be protected within its site if it had free space, passed its checks and needed no approval.
 func hasInSyncStandby(v *api.Service) bool {
 	reasons := v.ReasonsWithinSite()
 	return v.StandbyState == "in-sync" && len(reasons) > 0 &&
-		!slices.ContainsFunc(reasons, func(r string) bool { return r != api.ReasonDiskFull && r != api.ReasonApprovalNeeded })
+		!slices.ContainsFunc(reasons, func(r string) bool {
+			return r != api.ReasonDiskFull && r != api.ReasonApprovalNeeded && r != api.ReasonCheckFailed
+		})
 }
