@@ -2,8 +2,8 @@ package main
 
 import (
 	"context"
+	"errors"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -18,7 +18,7 @@ type applyOptions struct {
 
 // registerAll is for every command that gives the cluster a new spec.
 func (o *applyOptions) registerAll(cmd *cobra.Command) {
-	o.register(cmd, 2*time.Minute)
+	o.register(cmd, moveTimeout)
 	o.registerDiscard(cmd)
 	cmd.Flags().StringArrayVar(&o.remove, "remove", nil, "allow this `SERVICE` to be removed from the spec (repeatable)")
 }
@@ -31,6 +31,10 @@ func applyCmd(e *env) *cobra.Command {
 		Long: `Replaces the cluster's spec with FILE. Every affected node first validates its commands, users,
 interfaces, networks and paths. Services that do not change keep running. FILE can also be a
 directory, whose *.hcl files are combined in name order.
+
+If the change restarts an active service or alters its checks, the command waits until the service
+is healthy. If the service fails, so does the command, and it restores the previous spec unless that
+could affect data.
 
 The command is refused (exit status 3) if the file omits an existing service that --remove does not
 name, or if --base is given and the current spec has another version. A change to nodes or remote
@@ -84,7 +88,14 @@ func (e *env) apply(ctx context.Context, s newSpec, o applyOptions) error {
 			if !ord.Plan && ord.Base != 0 && req.SpecVersion == 0 {
 				req.SpecVersion = ord.Base
 			}
-			out, err := api.OpApply.Call(ctx, b, req, p)
+			applied := false
+			out, err := api.OpApply.Call(ctx, b, req, func(s api.Step) {
+				applied = (applied || s.State == api.StepMoved) && s.State != "failed"
+				p(s)
+			})
+			if err != nil && applied && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+				return e.stillStarting(context.WithoutCancel(ctx))
+			}
 			if err != nil {
 				return nil, s.placeError(err)
 			}
@@ -98,4 +109,14 @@ func (e *env) apply(ctx context.Context, s newSpec, o applyOptions) error {
 			}
 			return out, nil
 		})})
+}
+
+// stillStarting is the outcome of an apply whose --timeout has expired after the commit. See untilMoved.
+func (e *env) stillStarting(ctx context.Context) (*api.Outcome, error) {
+	now, err := ask(ctx, e, api.OpSpec)
+	if err != nil {
+		return nil, err
+	}
+	return &api.Outcome{Spec: now.Version,
+		Text: "the spec is in effect, but its services are not confirmed healthy yet. It may still be rolled back if one fails"}, nil
 }

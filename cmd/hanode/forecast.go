@@ -14,7 +14,7 @@ func untilMoved(move request, service string) request {
 	move.call = func(ctx context.Context, o api.Order, p api.Progress) (*api.Outcome, error) {
 		moved := false
 		out, err := call(ctx, o, func(s api.Step) {
-			if moved = moved || s.State == api.StepMoved; p != nil {
+			if moved = (moved || s.State == api.StepMoved) && s.State != "failed"; p != nil {
 				p(s)
 			}
 		})

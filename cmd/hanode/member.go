@@ -118,7 +118,10 @@ other replica has, unless --discard names the service.`)
 func drainCmd(e *env) *cobra.Command {
 	o := &memberOrder{verb: "drain", what: "move all services off", timeout: moveTimeout, next: "hanode status", which: api.OpDrain}
 	cmd := o.cmd(e, "Move all services off a node for maintenance", `Moves all services off a node without data loss. The node stays drained, even after a reboot, until
-you run "hanode node undrain".`)
+you run "hanode node undrain".
+
+The command waits until the services are ready on their new nodes. If one fails there, the node is
+undrained, that service moves back, and the command fails. --allow-down skips this wait.`)
 	o.registerSkipVerify(cmd)
 	cmd.Flags().BoolVar(&o.req.AllowDown, "allow-down", false, "stop services that cannot run on any other node")
 	return cmd

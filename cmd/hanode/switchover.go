@@ -21,7 +21,8 @@ func switchoverCmd(e *env) *cobra.Command {
 		Long: `Moves a service to another node without data loss. Writes are paused until the target has confirmed
 all of them, and then the target is promoted. If the target is out of sync, unreachable or
 unhealthy, the command is refused (exit status 3) and prints a remedy. An error before the new epoch
-is granted rolls the switchover back.
+is granted rolls the switchover back. If the service fails on the target, it is moved back and the
+command fails.
 
 A service with data cannot fail over until a standby is in sync with the target. To wait for that,
 run hanode wait SERVICE --for protected.

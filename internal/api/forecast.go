@@ -47,7 +47,7 @@ func (p *Plan) MarkUnknownTimes() {
 	}
 }
 
-// StepMoved is the state of the step by which a move reports that it is done, and that it now waits for the start.
+// StepMoved is the state of the step by which a move or a spec change reports that it is done, and that it now waits for the start.
 const StepMoved = "starting"
 
 // headerWait is set by a client that wants a move to wait until the service is ready. It is not a key of the request,
@@ -56,7 +56,7 @@ const headerWait = "Hanode-Wait-Ready"
 
 type noWaitKey struct{}
 
-// WithoutWaitForReady makes a move return as soon as the service has moved.
+// WithoutWaitForReady makes a move, a drain or a spec change return as soon as it is in effect. It is then never rolled back.
 func WithoutWaitForReady(ctx context.Context) context.Context {
 	return context.WithValue(ctx, noWaitKey{}, true)
 }

@@ -118,8 +118,8 @@ func withoutActiveNode(service string, now *api.Service, last *state.Decision) e
 	return e
 }
 
-// Settled waits until a service runs, has failed for a while, or has been starting for the given time (0: no limit).
-func (m *Mover) Settled(ctx context.Context, service string, starting time.Duration, p api.Progress) (*api.Service, error) {
+// Settling returns a function that takes successive states of a service, and reports when Settled would return.
+func (m *Mover) Settling(service string, starting time.Duration) func(*api.Service) bool {
 	now := m.env.Snapshot()
 	st := now.State()
 	w := settling{vacancy: vacantLasts + 2*st.Timing().TTL, starting: starting}
@@ -129,10 +129,16 @@ func (m *Mover) Settled(ctx context.Context, service string, starting time.Durat
 			w.vacancy += spec.ColdStartWait // the cluster waits for that node
 		}
 	}
+	return func(s *api.Service) bool { return w.over(s, m.clock.Now()) }
+}
+
+// Settled waits until a service runs, has failed for a while, or has been starting for the given time (0: no limit).
+func (m *Mover) Settled(ctx context.Context, service string, starting time.Duration, p api.Progress) (*api.Service, error) {
+	settled := m.Settling(service, starting)
 	var out *api.Service
 	err := m.env.UntilService(ctx, service, p, func(s *api.Service) bool {
 		out = s
-		return w.over(s, m.clock.Now())
+		return settled(s)
 	})
 	if err == nil && out == nil {
 		return nil, api.NoService(service) // it was deleted meanwhile

@@ -45,7 +45,7 @@ func (tr *trio) apply(ctx context.Context, text string) {
 	if !strings.Contains(text, "cluster {") {
 		text = longLease + text
 	}
-	if _, err := tr.a.operator.Specs.Apply(ctx, api.ApplyRequest{Order: api.Order{Who: "test"}, File: "db.hcl", Text: text}, nil); err != nil {
+	if _, err := tr.a.operator.Specs.Apply(api.WithoutWaitForReady(ctx), api.ApplyRequest{Order: api.Order{Who: "test"}, File: "db.hcl", Text: text}, nil); err != nil {
 		var e *api.Error
 		errors.As(err, &e)
 		tr.t.Fatalf("%v: %+v", err, e)

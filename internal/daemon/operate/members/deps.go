@@ -77,6 +77,8 @@ type moveVerifier interface {
 }
 
 type serviceHandlers interface {
+	Baseline(ctx context.Context, o api.Order) *api.Status
+	ConfirmDrain(ctx context.Context, r api.MemberRequest, before *api.Status, undrain func() error, p api.Progress) error
 	Desire(ctx context.Context, o api.Order, service, want string, until int64) (*api.Outcome, error)
 	History() *forecast.History
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"sync"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
@@ -23,7 +25,7 @@ func (b *Handlers) Undrain(ctx context.Context, r api.MemberRequest, _ api.Progr
 	return b.Commits.CommitOne(ctx, r.Order, "undrain", "allow services to run on "+r.Name+" again", r.Name+" was undrained by "+r.Who, r.Name+" can run services again", &state.Command{MemberSet: &state.MemberSet{Name: r.Name, Undrain: true}})
 }
 
-// Drain moves every service off a member, and returns when none is active there.
+// Drain moves every service off a member, and returns when they serve clients on other nodes.
 func (b *Handlers) Drain(ctx context.Context, r api.MemberRequest, p api.Progress) (*api.Outcome, error) {
 	leaving, err := b.leaving(ctx, r.Name, p)
 	if err != nil {
@@ -50,6 +52,7 @@ func (b *Handlers) Drain(ctx context.Context, r api.MemberRequest, p api.Progres
 		plan.Risk, plan.Warnings = b.Replicas.MoveRisk(ctx, moves...), append(plan.Warnings, b.Replicas.StopWarnings(ctx, stuck...)...)
 		return &api.Outcome{Plan: b.Commits.Based(plan)}, nil
 	}
+	before := b.Services.Baseline(ctx, r.Order)
 	out, err := b.Commits.CommitOne(ctx, r.Order, "drain", "drain "+r.Name, r.Name+" was drained by "+r.Who, r.Name+" is drained and accepts no services until you run hanode member undrain "+r.Name,
 		&state.Command{MemberSet: &state.MemberSet{Name: r.Name, Drain: true}})
 	if err != nil {
@@ -64,7 +67,7 @@ func (b *Handlers) Drain(ctx context.Context, r api.MemberRequest, p api.Progres
 	for _, l := range leaving {
 		within = max(within, b.Reporter.Patience(l.service))
 	}
-	err = b.Reporter.Until(ctx, within, p, func(st *api.Status) (bool, string) {
+	vacated := func(st *api.Status) (bool, string) {
 		m := st.Member(r.Name)
 		if m == nil || m.State == api.MemberSilent || m.State == api.MemberDrained {
 			return true, ""
@@ -76,8 +79,36 @@ func (b *Handlers) Drain(ctx context.Context, r api.MemberRequest, p api.Progres
 			}
 		}
 		return false, drainProgress(r.Name, left, len(leaving))
+	}
+	if r.AllowDown {
+		return out, commit.NotYet(b.Reporter.Until(ctx, within, p, vacated), out.Decision)
+	}
+	// The rollback of a service that has failed must not wait for the others to leave.
+	done := false
+	err = b.Reporter.Until(ctx, within, p, func(st *api.Status) (_ bool, text string) {
+		done, text = vacated(st)
+		return done || slices.ContainsFunc(leaving, func(l leaver) bool {
+			s := st.Service(l.service)
+			return s != nil && s.State == api.StateFailed && s.Active != "" && s.Active != r.Name
+		}), text
 	})
+	if failure := b.confirmDrain(ctx, r, before, p); failure != nil {
+		return nil, commit.NotYet(failure, out.Decision)
+	}
+	if err == nil && !done {
+		if err = b.Reporter.Until(ctx, within, p, vacated); err == nil {
+			err = b.confirmDrain(ctx, r, before, p)
+		}
+	}
 	return out, commit.NotYet(err, out.Decision)
+}
+
+func (b *Handlers) confirmDrain(ctx context.Context, r api.MemberRequest, before *api.Status, p api.Progress) error {
+	ctx = context.WithoutCancel(ctx)
+	return b.Services.ConfirmDrain(ctx, r, before, sync.OnceValue(func() error {
+		_, err := b.Undrain(ctx, api.MemberRequest{Order: api.Order{Who: r.Who, Reason: "rollback of the drain"}, Name: r.Name}, nil)
+		return err
+	}), p)
 }
 
 // drainProgress says how far a drain is. total services were active on the node when it began.

@@ -1,6 +1,7 @@
 package members
 
 import (
+	"context"
 	"fmt"
 	"testing"
 
@@ -30,4 +31,10 @@ func TestADrainWithoutMeasurementsForecastsNothing(t *testing.T) {
 	if p.OutageMs != api.NotKnown || len(p.Forecasts) != 2 || p.Forecasts[0].Basis != api.ForecastUnknown || p.Steps[0].TookMs != api.NotKnown {
 		t.Errorf("%+v", p)
 	}
+}
+
+func (r *rig) Baseline(context.Context, api.Order) *api.Status { return new(api.Status) }
+
+func (r *rig) ConfirmDrain(context.Context, api.MemberRequest, *api.Status, func() error, api.Progress) error {
+	return nil
 }

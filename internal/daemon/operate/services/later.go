@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/hanode/hanode/cluster/state"
@@ -161,6 +162,8 @@ func (b *Handlers) arrange(ctx context.Context, r api.ServiceRequest, m moving) 
 
 // KeepAppointments carries out switchovers that were arranged for a time, until ctx ends: those of services that are active here. While none is arranged it sleeps.
 func (b *Handlers) KeepAppointments(ctx context.Context) {
+	var confirming sync.WaitGroup
+	defer confirming.Wait()
 	for ctx.Err() == nil {
 		var all []state.Appointment
 		snapshot.IdleUnless(ctx, b.News, func() bool {
@@ -168,7 +171,7 @@ func (b *Handlers) KeepAppointments(ctx context.Context) {
 			return len(all) > 0
 		})
 		for _, a := range all {
-			b.keep(ctx, a)
+			b.keep(ctx, a, &confirming)
 		}
 		select {
 		case <-ctx.Done():
@@ -189,7 +192,7 @@ func (b *Handlers) appointments() []state.Appointment {
 	return out
 }
 
-func (b *Handlers) keep(ctx context.Context, a state.Appointment) {
+func (b *Handlers) keep(ctx context.Context, a state.Appointment, confirming *sync.WaitGroup) {
 	m := b.moving(a.Service, a.To)
 	active := ""
 	if m.Heard && m.Holder != nil {
@@ -224,11 +227,18 @@ func (b *Handlers) keep(ctx context.Context, a state.Appointment) {
 		if a.Reason != "" {
 			reason += ": " + a.Reason
 		}
-		if _, err := b.move(ctx, "switchover", api.MoveRequest{Order: api.Order{Who: a.Who, Reason: reason}, Service: a.Service, To: a.To}, nil); err != nil && ctx.Err() == nil {
-			var refused *api.Error
-			if errors.As(err, &refused) && refused.Code == api.CodeRefused {
-				return
+		o := api.Order{Who: a.Who, Reason: reason}
+		c := b.moveChange("scheduled switchover", o, b.Baseline(ctx, o), func(s *api.Service) bool { return s.Name == a.Service })
+		_, err := b.move(ctx, "switchover", api.MoveRequest{Order: o, Service: a.Service, To: a.To}, nil)
+		if err != nil && api.AsError(err).Code == api.CodeRefused {
+			return
+		}
+		defer confirming.Go(func() {
+			if err := b.confirm(ctx, c, nil); err != nil && ctx.Err() == nil {
+				b.Log.Warn("a scheduled switchover did not succeed", "service", a.Service, "err", err)
 			}
+		})
+		if err != nil && ctx.Err() == nil {
 			end(err.Error())
 			return
 		}

@@ -158,12 +158,14 @@ func (b *Handlers) passOn(ctx context.Context, m *state.Member, kind string, r a
 }
 
 func (b *Handlers) Switchover(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
-	began := time.Now()
-	out, err := b.move(ctx, "switchover", r, p)
-	if err != nil {
-		return nil, err
-	}
-	return b.Mover.UntilReady(ctx, r.Order, began, p, out)
+	return b.confirmed(ctx, "switchover", r, p, func() (*api.Outcome, error) {
+		began := time.Now()
+		out, err := b.move(ctx, "switchover", r, p)
+		if err != nil {
+			return nil, err
+		}
+		return b.Mover.UntilReady(ctx, r.Order, began, p, out)
+	})
 }
 
 // Failover never loses: a clean move where the active can be asked; otherwise the group takes over by itself within the in-sync set.
@@ -187,6 +189,10 @@ func (b *Handlers) Failover(ctx context.Context, r api.MoveRequest, p api.Progre
 
 // Failback returns a service, or all, to the first node of its list.
 func (b *Handlers) Failback(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
+	return b.confirmed(ctx, "failback", r, p, func() (*api.Outcome, error) { return b.failback(ctx, r, p) })
+}
+
+func (b *Handlers) failback(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
 	type home struct{ service, node string }
 	var homes []home
 	c := b.Cluster.Snapshot()

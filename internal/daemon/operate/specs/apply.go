@@ -20,7 +20,7 @@ import (
 	"github.com/hanode/hanode/replication/loss"
 )
 
-// Apply validates and then commits. An unchanged service is not touched.
+// Apply validates, commits, and waits for the running services that the change affects. An unchanged service is not touched.
 func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress) (*api.Outcome, error) {
 	if err := b.Commits.CheckBase(ctx, r.Order); err != nil {
 		return nil, err
@@ -170,10 +170,14 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 		return nil, err
 	}
 	b.awaitCleanup(ctx, now, next, r.Remove)
+	before := b.Services.Baseline(ctx, r.Order)
 	o, err := b.Commits.Commit(ctx, commit.Signed(r.Order, &state.Command{SpecApply: &state.SpecApply{Base: version, Source: []byte(r.Text), Compiled: compiled, Remove: r.Remove},
 		Decision: &state.Decision{Kind: "apply", OrderedBy: r.Who, Reason: r.Reason, Outcome: "done", Sentence: fmt.Sprintf("spec version %d was applied by %s%s", version+1, r.Who, guard.Discarded())}}))
 	if err != nil {
 		return nil, err
+	}
+	if err := b.confirm(ctx, r.Order, before, &in, next, p); err != nil {
+		return nil, commit.NotYet(err, api.DecisionID(o.Decision))
 	}
 	return &api.Outcome{Text: strings.Join(append([]string{fmt.Sprintf("spec version %d is in effect", o.Version)}, notes...), ". Note: "), Spec: o.Version, Decision: api.DecisionID(o.Decision), Problems: placed(file, written, warnings, "warning"), Next: []string{"hanode status"}}, nil
 }
@@ -275,7 +279,8 @@ func refusedChange(c spec.Change, all []spec.Change, remove []string) error {
 			what, them = "services", "them"
 		}
 		return api.Refusal("apply refused", fmt.Sprintf("the new spec does not contain the existing %s %s", what, strings.Join(missing, ", ")),
-			"to delete "+them+", repeat the command with --remove "+strings.Join(missing, " --remove "))
+			"apply replaces the whole spec. To keep "+them+", make your change with hanode spec edit, or in the output of hanode spec show. "+
+				"To stop and delete "+them+", repeat the command with --remove "+strings.Join(missing, " --remove "))
 	}
 	// checkLayouts has refused the only other key of this class.
 	return api.Refusal("apply refused", fmt.Sprintf("service %s: %s cannot be changed from %s to %s, because that directory contains the volume's files. By default, it is derived from path", c.Service, c.Key, c.Old, c.New),

@@ -12,6 +12,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/daemontest"
 	"github.com/hanode/hanode/internal/daemon/membership"
+	"github.com/hanode/hanode/internal/daemon/operate/services"
 	"github.com/hanode/hanode/internal/daemon/preflight"
 	. "github.com/hanode/hanode/internal/test/handlertest"
 )
@@ -47,6 +48,9 @@ func (n neighbors) History() *forecast.History                          { return
 func (n neighbors) Fitness() []membership.Fitness {
 	return []membership.Fitness{{Name: "a", Known: true}}
 }
+
+func (n neighbors) Baseline(context.Context, api.Order) *api.Status                      { return new(api.Status) }
+func (n neighbors) ConfirmSpec(context.Context, services.SpecChange, api.Progress) error { return nil }
 
 func (n neighbors) Service(_ context.Context, r api.ServiceRequest, _ api.Progress) (*api.Outcome, error) {
 	return nil, n.Call(r.Action, r.Service)
