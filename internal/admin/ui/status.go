@@ -485,9 +485,9 @@ func reasonText(r string, v *api.Service) string {
 			return "no-standby: no other node is ready to take over"
 		}
 		return "no-standby: no other node can take over"
-	case "quorum-at-risk":
+	case api.ReasonQuorumAtRisk:
 		return "quorum-at-risk: a member could not take part in a failover. See hanode alarm list"
-	case "check-failed":
+	case api.ReasonCheckFailed:
 		return "check-failed: a check is failing, so clients may not be served. See hanode alarm list"
 	case api.ReasonNoSpareVote:
 		return "no-spare-vote: the failure of one more member could leave no quorum"

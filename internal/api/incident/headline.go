@@ -457,8 +457,8 @@ var reasonTitles = map[string]string{
 	api.ReasonHeld:              "The failover limit is reached for %s.",
 	api.ReasonFenceUnverified:   "Fencing is not verified for %s.",
 	api.ReasonVerifyFailed:      "The standby of %s failed a check.",
-	"quorum-at-risk":            "A member could not take part in a failover of %s.",
-	"check-failed":              "A check of %s is failing.",
+	api.ReasonQuorumAtRisk:      "A member could not take part in a failover of %s.",
+	api.ReasonCheckFailed:       "A check of %s is failing.",
 	api.ReasonSiteSilent:        "The other site has not reported on %s.",
 	api.ReasonRemoteResync:      "The remote replica of %s is not in sync.",
 	api.ReasonRemoteBehind:      "The remote replica of %s is behind.",
@@ -467,7 +467,7 @@ var reasonTitles = map[string]string{
 
 // degradedByMaintenance reports whether a pause or a drain accounts for the reduced protection of a service.
 func (r *reading) degradedByMaintenance(v *api.Service) bool {
-	if slices.Contains(v.ProtectionReasons, api.ReasonFenceUnverified) || slices.Contains(v.ProtectionReasons, "check-failed") {
+	if slices.Contains(v.ProtectionReasons, api.ReasonFenceUnverified) || slices.Contains(v.ProtectionReasons, api.ReasonCheckFailed) {
 		return false
 	}
 	return !v.PausedUntil.IsZero() || slices.ContainsFunc(r.Members, func(m api.Member) bool {
