@@ -49,6 +49,7 @@ func TestLossOfAPromotion(t *testing.T) {
 	}{
 		{Promotion{}, "unknown", true},
 		{Promotion{Spec: spec("sync")}, "no acknowledged writes", false},
+		{Promotion{Spec: spec("sync"), Stale: true}, "unknown, because the standby was not ready", true},
 		{Promotion{Spec: spec("sync"), Recreated: true}, "unknown", true},
 		{Promotion{Spec: spec("sync"), NeverServed: true, LostOnArrival: "2 s", FlushedAtShutdown: true}, "2 s", true},
 		{Promotion{Spec: spec("sync"), CachesLost: "power failed", Flushed: true}, "not fsynced, because power failed", false},

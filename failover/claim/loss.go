@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/plan"
 )
 
 // Loss says which writes a promotion may lose.
@@ -53,6 +54,7 @@ type Promotion struct {
 	Flushed           bool // the last active node stopped the service, and replicated everything
 	FlushedAtShutdown bool // the log records that the volumes were synced to disk when the cluster shut down
 
+	Stale         bool   // see plan.Service.Stale
 	Recreated     bool   // the service was removed and applied again, and its earlier files exist
 	CachesLost    string // why all in-sync replicas lost their unsynced writes, or ""
 	LostOnArrival string // what the move from the other site may have lost, or ""
@@ -74,6 +76,8 @@ func (p Promotion) Loss() Loss {
 		return Loss{text: p.LostOnArrival}
 	case ReplicatesItself(s):
 		return Loss{text: "unknown, because " + OwnReplication}
+	case p.Stale:
+		return Loss{text: "unknown, because the standby was not ready, and any state that the service replicates itself may be outdated"}
 	case !storesData(s):
 		return Loss{notStored, "unknown, because hanode stores no data for this service"}
 	case p.FlushedAtShutdown && len(s.Memories)+len(s.Disks) == 0:
@@ -109,9 +113,7 @@ func (p Promotion) Loss() Loss {
 // OwnReplication is the reason why nothing is known about the data of a service for which ReplicatesItself is true.
 const OwnReplication = "hanode does not replicate this service's data, and cannot know whether its standby has every write"
 
-// ReplicatesItself reports whether a service has a standby that must be promoted, although hanode stores no data for it.
-func ReplicatesItself(s *cluster.ServiceSpec) bool {
-	return s != nil && !storesData(s) && slices.ContainsFunc(s.Processes, func(p cluster.ProcessSpec) bool { return len(p.Promote) > 0 })
-}
+// ReplicatesItself reports whether the standbys of a service have state, although hanode stores no data for it.
+func ReplicatesItself(s *cluster.ServiceSpec) bool { return plan.KeepsOwnState(s) && !storesData(s) }
 
 func storesData(s *cluster.ServiceSpec) bool { return s.HasData() || len(s.Disks) > 0 }

@@ -17,6 +17,7 @@ func (c *Core) lostBy(v *service, g lock.Grant) string {
 	release := v.released[s.Lock.Epoch]
 	p := claim.Promotion{Spec: c.spec(v), InSync: true, SameNode: g.To.Node == s.Lock.Holder.Node, // the lock refuses any other replica
 		NeverServed: s.Lock.Epoch == 0 || c.st.NeverServed(s), Flushed: release.drained(), FlushedAtShutdown: c.st.FlushedAtShutdown(s)}
+	p.Stale = c.facts(v).Stale(g.To.Node)
 	p.Recreated = s.Lock.Holder.Node != 0 && s.Lock.Holder.Inc == 0 && p.Spec != nil && len(p.Spec.Volumes) > 0 && s.Files > 1
 	if len(g.Reports) > 0 {
 		p.CachesLost = plan.WhyAllLostWrites(&s.Lock)

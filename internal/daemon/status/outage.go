@@ -45,7 +45,7 @@ func outageOf(self string, c *snapshot.Detail, view *plan.View, s *state.Service
 	if f == nil || f.Spec == nil || f.Spec.Run == "everywhere" || s.Stopped {
 		return nil
 	}
-	failover := claim.Promotion{Spec: f.Spec, InSync: true}
+	failover := claim.Promotion{Spec: f.Spec, InSync: true, Stale: look.Outlook.Stale != 0}
 	if f.PowerLost {
 		failover.CachesLost = plan.WhyAllLostWrites(&s.Lock)
 	}

@@ -82,7 +82,7 @@ var mayImport = map[string][]string{
 	"cluster/placement": {"cluster"},
 
 	"failover/alarm":     {},
-	"failover/claim":     {"cluster"},
+	"failover/claim":     {"cluster", "failover/plan"},
 	"failover/forecast":  {"cluster"},
 	"failover/uptime":    {},
 	"failover/plan":      {"cluster", "cluster/lock", "cluster/ticket"},
