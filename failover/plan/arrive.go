@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -36,6 +37,7 @@ type Arrival struct{ Node, WhyNot string }
 
 // Arrive returns what the leader of a site would decide if services moved there together. The node list of each service must have
 // the hosts that could start it, best first. Services without such a host are omitted from the result.
+// Services with automatic site failover are placed first, because they arrive before an operator moves the others.
 func Arrive(hosts []Host, services []*cluster.ServiceSpec) map[string]Arrival {
 	v := viewOf(hosts[:min(len(hosts), cluster.MaxMembers)])
 	var waiting []int
@@ -53,8 +55,22 @@ func Arrive(hosts []Host, services []*cluster.ServiceSpec) map[string]Arrival {
 			}
 		}
 	}
-	v.placeAll(slices.Clone(waiting))
 	out := map[string]Arrival{}
+	v.admit(slices.DeleteFunc(slices.Clone(waiting), func(i int) bool { return v.Others[i].Spec.SiteFailover != "automatic" }), out)
+	v.admit(slices.DeleteFunc(waiting, func(i int) bool { return v.Others[i].Active != 0 }), out)
+	return out
+}
+
+// Settled returns a copy of a service that no arriving service can displace.
+func Settled(s *cluster.ServiceSpec) *cluster.ServiceSpec {
+	own := *s
+	own.Priority = math.MaxInt32
+	return &own
+}
+
+// admit places some of v.Others, and adds the results to out.
+func (v *View) admit(waiting []int, out map[string]Arrival) {
+	v.placeAll(slices.Clone(waiting))
 	for _, i := range waiting {
 		n := &v.Others[i]
 		if m := v.Member(n.Active); m == nil {
@@ -65,22 +81,28 @@ func Arrive(hosts []Host, services []*cluster.ServiceSpec) map[string]Arrival {
 			out[n.Name] = Arrival{Node: m.Name}
 		}
 	}
-	return out
+	for _, i := range waiting {
+		if n := &v.Others[i]; out[n.Name].Node != "" {
+			n.Spec = Settled(n.Spec)
+		}
+	}
 }
 
 // viewOf returns the view of a cluster in which all hosts are reachable.
 func viewOf(hosts []Host) *View {
 	g := &lock.Group{Admitted: []lock.Admission{{}}, Sets: []lock.VoterSet{{C: 1}}}
 	v := &View{Timing: cluster.Timing{Kick: time.Second}, Group: g, Capacity: map[cluster.MemberNo]int{}}
+	index := map[string]int{}
 	for i, h := range hosts {
 		no := cluster.MemberNo(i + 1)
 		g.Admitted, g.Sets[0].Set = append(g.Admitted, lock.Admission{Inc: 1}), g.Sets[0].Set.With(no)
 		v.Members, v.Capacity[no] = append(v.Members, Member{No: no, Name: h.Name, Inc: 1}), h.Capacity
 		for _, s := range h.Running {
-			if v.neighbour(s.Name) == nil {
+			if _, known := index[s.Name]; !known {
+				index[s.Name] = len(v.Others)
 				v.Others = append(v.Others, Neighbour{Name: s.Name, Spec: s, Reports: map[cluster.MemberNo]Report{}})
 			}
-			if n := v.neighbour(s.Name); s.Run == "everywhere" {
+			if n := &v.Others[index[s.Name]]; s.Run == "everywhere" {
 				n.Reports[no] = Report{Ready: true}
 			} else {
 				n.Active = no

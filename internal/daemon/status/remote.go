@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/peers"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
@@ -108,9 +109,9 @@ func (e *bothSites) judgeHolder(v *api.Service) {
 	case there.Protection != api.Protected:
 		set(api.Degraded, api.ReasonSiteDegraded, fmt.Sprintf("%s at %s reports: %s", there.Node, v.Site, strings.Join(append([]string{there.State}, there.Reasons...), ", ")))
 	case there.State == api.StateStopped:
-		v.Protection, v.Note = api.Protected, "The service is stopped at "+v.Site+"."
+		v.Protection, v.Note = claim.Reported(there.Protection).String(), "The service is stopped at "+v.Site+"."
 	default:
-		v.Protection = api.Protected
+		v.Protection = claim.Reported(there.Protection).String()
 	}
 }
 

@@ -3,6 +3,7 @@ package survey
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/hanode/hanode/cluster"
@@ -29,6 +30,9 @@ func (s Views) destinationAt(site string) destination {
 		d.hosts = append(d.hosts, plan.Host{Name: node, Capacity: h.Capacity, Running: specsOf(h.Running)})
 		if len(h.Away) > len(d.away) {
 			d.away = specsOf(h.Away)
+			for _, o := range d.away { // the mode of the ticket, which is also manual while the owner has stopped the service
+				o.SiteFailover = s.ServiceOf(node, o.Name).Failover
+			}
 		}
 	}
 	return d
@@ -42,7 +46,8 @@ func specsOf(all []api.SitePlacement) (specs []*cluster.ServiceSpec) {
 	return specs
 }
 
-// arrive places each service on one of the nodes that nodesOf returns for it, and counts those that do not fit.
+// arrive places each service on one of the nodes that nodesOf returns for it, and counts those that do not fit. An automatic
+// service counts for more than all manual ones.
 func (d destination) arrive(nodesOf func(*cluster.ServiceSpec) []string) (placed map[string]plan.Arrival, unplaced int) {
 	var moving []*cluster.ServiceSpec
 	for _, s := range d.away {
@@ -51,29 +56,82 @@ func (d destination) arrive(nodesOf func(*cluster.ServiceSpec) []string) (placed
 		moving = append(moving, &own)
 	}
 	placed = plan.Arrive(d.hosts, moving)
-	for _, a := range placed {
-		if a.Node == "" {
+	for _, s := range moving {
+		switch {
+		case placed[s.Name].WhyNot == "":
+		case s.SiteFailover == "automatic":
+			unplaced += len(moving)
+		default:
 			unplaced++
 		}
 	}
 	return placed, unplaced
 }
 
+// only returns the destination with just the selected services.
+func (d destination) only(selected func(*cluster.ServiceSpec) bool) destination {
+	d.away = slices.DeleteFunc(slices.Clone(d.away), func(s *cluster.ServiceSpec) bool { return !selected(s) })
+	return d
+}
+
+func (d destination) usable(s *cluster.ServiceSpec) []string {
+	return slices.DeleteFunc(slices.Clone(s.Nodes), func(node string) bool {
+		k := d.views.CopyOf(node, s.Name, node)
+		return k == nil || k.Unable != ""
+	})
+}
+
+func (d destination) newest(s *cluster.ServiceSpec) []string {
+	return d.views.newestFirst(cmp.Or(d.withVolumes(s), s.Name), d.usable(s))
+}
+
 // place puts the selected services on their newest usable replicas, unless more of them fit in the sequence of their node lists.
 func (d destination) place(selected func(*cluster.ServiceSpec) bool) map[string]plan.Arrival {
-	usable := func(s *cluster.ServiceSpec) []string {
-		return slices.DeleteFunc(slices.Clone(s.Nodes), func(node string) bool {
-			k := d.views.CopyOf(node, s.Name, node)
-			return k == nil || k.Unable != "" || !selected(s)
-		})
-	}
-	newest, unplaced := d.arrive(func(s *cluster.ServiceSpec) []string { return d.views.newestFirst(cmp.Or(d.withVolumes(s), s.Name), usable(s)) })
+	d = d.only(selected)
+	newest, unplaced := d.arrive(d.newest)
 	if unplaced > 0 {
-		if listed, fewer := d.arrive(usable); fewer < unplaced {
+		if listed, fewer := d.arrive(d.usable); fewer < unplaced {
+			d.only(func(s *cluster.ServiceSpec) bool { return listed[s.Name].Node != "" }).preferNewest(listed)
 			return listed
 		}
 	}
 	return newest
+}
+
+// preferNewest moves placed services to newer replicas where that displaces no other service.
+func (d destination) preferNewest(placed map[string]plan.Arrival) {
+	var settled []*cluster.ServiceSpec
+	for _, s := range d.away {
+		settled = append(settled, plan.Settled(s))
+	}
+	tried := map[string]bool{}
+	for _, s := range d.away {
+		if tried[s.Name] || placed[s.Name].Node == d.newest(s)[0] {
+			continue
+		}
+		tied := map[string]bool{}
+		d.addTied(s, tied)
+		maps.Copy(tried, tied)
+		trial := d.only(func(o *cluster.ServiceSpec) bool { return tied[o.Name] })
+		trial.hosts = slices.Clone(d.hosts)
+		for i, h := range d.hosts {
+			staying := slices.DeleteFunc(slices.Clone(settled), func(o *cluster.ServiceSpec) bool { return tied[o.Name] || placed[o.Name].Node != h.Name })
+			trial.hosts[i].Running = append(staying, h.Running...)
+		}
+		if moved, unplaced := trial.arrive(trial.newest); unplaced == 0 {
+			maps.Copy(placed, moved)
+		}
+	}
+}
+
+// addTied adds a service to a set, with all that must share its node.
+func (d destination) addTied(s *cluster.ServiceSpec, set map[string]bool) {
+	set[s.Name] = true
+	for _, o := range d.away {
+		if !set[o.Name] && (slices.Contains(o.Requires, s.Name) || slices.Contains(s.Requires, o.Name)) {
+			d.addTied(o, set)
+		}
+	}
 }
 
 // withVolumes names the service whose replicas decide where s goes: s itself, or one that must follow it. It is "" if none has volumes.
@@ -202,6 +260,26 @@ func (s Views) WhyUnplaced(u Unit) string {
 		}
 	}
 	return ""
+}
+
+// TakeoverCheck returns a function that says why a service could not run at a site after an automatic takeover, or "". Only
+// services in automatic mode count against it, because no others would move. Place must have been called.
+func (s Views) TakeoverCheck(site string) func(*snapshot.Shared) string {
+	d := s.destinationAt(site)
+	for i, h := range d.hosts {
+		for _, o := range d.away {
+			if k := s.CopyOf(h.Name, o.Name, h.Name); o.SiteFailover == "automatic" && k != nil && k.Planned && k.Unplaced == "" {
+				d.hosts[i].Running = append(d.hosts[i].Running, o)
+			}
+		}
+	}
+	return func(sv *snapshot.Shared) string {
+		why := s.WhyUnplaced(Unit{sv})
+		if why != "" && sv.Failover != "automatic" && d.place(func(o *cluster.ServiceSpec) bool { return unitName(o) == sv.Unit() })[sv.Name].Node != "" {
+			return ""
+		}
+		return why
+	}
 }
 
 // PlacementRemedy is what to do about a service that does not fit at a site.

@@ -50,7 +50,7 @@ func (b *Handlers) sharedFor(ctx context.Context, r *api.SiteMoveRequest) ([]sna
 }
 
 // eachShared carries an order out for several services at the same time, and joins the outcomes.
-// The failure of one does not hold the others up.
+// The failure of one does not hold the others up. Calls may wait for each other (see declared), so their number must not be limited.
 func eachShared(all []snapshot.Shared, p api.Progress, do func(*snapshot.Shared, api.Progress) (*api.Outcome, error)) (*api.Outcome, error) {
 	p = timed(p)
 	if len(all) == 1 {
@@ -89,7 +89,7 @@ func addOutcome(sum, o *api.Outcome) {
 			sum.Decisions = append(sum.Decisions, o.Decision)
 		}
 		if o.Lost != nil {
-			lost := survey.WorseRisk(*cmp.Or(sum.Lost, new(api.Risk)), *o.Lost)
+			lost := survey.WorseRisk(*cmp.Or(sum.Lost, &survey.NoLoss), *o.Lost)
 			sum.Lost = &lost
 		}
 	case p == nil:
