@@ -106,7 +106,7 @@ type service struct {
 	unstuck   cluster.Generation // of the Sticky whose end was proposed: never relied on again, whatever became of the proposal
 	confirmed uint64
 	report    plan.Report
-	readyIn   cluster.Epoch // see noteReadiness; 0: this node was not ready
+	readiness readiness
 	gaveUp    string
 	leave     string          // why it should go from here although it runs
 	clash     cluster.Instant // since when it is in the way of another service

@@ -54,6 +54,7 @@ func (c *Core) facts(v *service) *plan.Service {
 	*out = plan.Service{No: s.No, Name: s.Name, Spec: c.spec(v), Lock: &s.Lock, Stopped: s.Stopped, Paused: s.PausedUntil > c.wall, Avoids: c.st.Avoids(s, c.wall),
 		HeldWhy: s.HeldWhy, Reports: out.Reports}
 	out.Approved, out.Approver = s.Approved()
+	out.Untracked = c.untracked()
 	out.Since = c.now.Sub(v.learned)
 	within := 10 * time.Minute
 	if all := c.st.Compiled(); all != nil {

@@ -6,26 +6,46 @@ import (
 	"github.com/hanode/hanode/failover/plan"
 )
 
-// A standby's replication check fails when the standby falls behind, but also when the active node fails. To distinguish these
-// cases, the standby remembers whether it was ready at the last heartbeat in which the active node was ready. It reports that in
-// its own heartbeats, so that the leader and every forecast use the same answer.
+// readiness feeds plan.Readiness. The standby reports the result in its heartbeats, so that the leader and every forecast use
+// the same answer.
+type readiness struct {
+	plan.Readiness
+	from cluster.MemberNo // the sender of the latest report
+	at   cluster.Instant
+}
 
 // noteReadiness is called for each report that another member sends.
 func (c *Core) noteReadiness(v *service, s *state.Service, from cluster.MemberNo, r *Report) {
-	if s.Stopped || s.Lock.Holder.Node != from || !r.Serving || !r.Ready || r.Unhealthy {
+	if s.Stopped || s.Lock.Holder.Node != from || !r.Serving {
 		return
 	}
-	if v.readyIn = 0; v.report.Ready && !v.report.Unhealthy {
-		v.readyIn = r.Epoch
+	spec, k := c.spec(v), &v.readiness
+	if spec == nil || !spec.Hot() {
+		return
 	}
+	if k.from != from && c.missedHeartbeats(k.from) {
+		*k = readiness{}
+	}
+	k.Note(spec, plan.Report{Epoch: r.Epoch, Ready: r.Ready, Unhealthy: r.Unhealthy}, v.report, c.now.Sub(k.at))
+	k.from, k.at = from, c.now
 }
 
-// wasReady returns plan.Report.WasReady. It is false if other members have received later heartbeats from the active node.
+// wasReady returns plan.Report.WasReady.
 func (c *Core) wasReady(v *service) bool {
 	s := c.rec(v)
-	if s == nil || v.readyIn == 0 || v.readyIn != s.Lock.Epoch || !plan.KeepsOwnState(c.spec(v)) {
-		return false
+	return s != nil && s.Lock.Holder.Node != c.self && v.readiness.WasReady(s.Lock.Epoch) && plan.KeepsOwnState(c.spec(v)) &&
+		!c.missedHeartbeats(v.readiness.from) && !c.missedHeartbeats(s.Lock.Holder.Node)
+}
+
+// missedHeartbeats reports whether other members have received later heartbeats from a node than this one has.
+func (c *Core) missedHeartbeats(n cluster.MemberNo) bool { return c.own(n)-c.age(n) >= c.timing.Kick }
+
+// untracked returns the members whose version does not report WasReady.
+func (c *Core) untracked() (older cluster.MemberSet) {
+	for i := range c.st.Members {
+		if m := &c.st.Members[i]; !m.Removed && m.Level < cluster.LevelEvidence {
+			older = older.With(m.No)
+		}
 	}
-	active := s.Lock.Holder.Node
-	return c.own(active)-c.age(active) < c.timing.Kick
+	return older
 }

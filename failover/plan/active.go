@@ -35,6 +35,8 @@ func (v *View) Leave(s *Service, a Active) (to *Member, kind, why string) {
 	switch {
 	case self == nil || s.Paused || s.Lock.Held || s.Spec == nil:
 		return nil, "", ""
+	case s.Approved && v.StaleSuccessor(s) != nil:
+		return v.StaleSuccessor(s), "failover", orElse(a.GaveUp, "the service has failed")
 	case a.GaveUp != "" && v.asks(s) == "":
 		if v.Spent(s) {
 			return nil, "", ""
@@ -136,6 +138,9 @@ func (v *View) Switchover(s *Service, to string) (*Member, *Refusal) {
 		return no("its volumes are in mode async, so no standby is ever in sync",
 			fmt.Sprintf(`apply mode = "sync-on-fsync", run hanode service stop %[1]s and hanode service start %[1]s, and switch over when the service is protected`, s.Name))
 	}
+	if m := v.StaleSuccessor(s); m != nil && !s.Approved {
+		return no(m.Name+" is not ready as a standby, so its data may be outdated", "to promote "+m.Name+" anyway, run hanode failover "+s.Name)
+	}
 	s = s.unstuck()
 	if to == "" {
 		m := v.other(s)
@@ -229,7 +234,8 @@ func (v *View) Awaits(s *Service) string {
 		return ""
 	}
 	o := v.Outlook(s)
-	unready := (o.Stale != 0 || s.Reports[o.Next].WasReady) && v.Decide(s).Blocked
+	stale := v.StaleSuccessor(s) != nil
+	unready := stale || (o.Stale != 0 || s.Reports[o.Next].WasReady) && v.Decide(s).Blocked
 	switch {
 	case o.Standby == 0 && !unready:
 		return ""
@@ -239,7 +245,7 @@ func (v *View) Awaits(s *Service) string {
 		return "hanode approve " + s.Name
 	case len(s.Spec.Approvers) > 0:
 		return "hanode approve " + s.Name + " or hanode decline " + s.Name
-	case s.Spec.Failover == "manual", o.Stale != 0:
+	case s.Spec.Failover == "manual", o.Stale != 0, stale:
 		return "hanode failover " + s.Name
 	}
 	return ""

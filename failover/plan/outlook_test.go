@@ -2,6 +2,7 @@ package plan
 
 import (
 	"math/rand/v2"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -117,6 +118,7 @@ func TestTheForecastIsWhatTheLeaderThenDecides(t *testing.T) {
 func TestAFailedServiceMovesToAStandbyWhoseCheckFailedAfterIt(t *testing.T) {
 	for _, wasReady := range []bool{false, true} {
 		v, s := scene(a)
+		s.Spec.Processes = []cluster.ProcessSpec{{Standby: "hot"}}
 		s.Spec.Checks = []cluster.CheckSpec{{From: []string{"standby"}}}
 		s.Reports[a], s.Reports[b] = Report{Epoch: 4, Serving: true, Unhealthy: true}, Report{Unhealthy: true, WasReady: wasReady}
 		to, _, _ := v.Leave(s, Active{GaveUp: "exit status 1"})
@@ -146,6 +148,25 @@ func TestArrivingServicesArePlacedTogether(t *testing.T) {
 		got := Arrive([]Host{{Name: "c", Capacity: 100}, {Name: "d", Capacity: 100, Running: []*spec{z}}}, []*spec{x, y})
 		if got["x"].Node+","+got["y"].Node != c.want || got["x"] == (Arrival{}) || got["y"] == (Arrival{}) {
 			t.Errorf("%s: %+v, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestTheRuleForStaleStandbysBlocksNoOtherFailover(t *testing.T) {
+	for name, change := range map[string]func(*Service){
+		"stale":            func(*Service) {},
+		"cold standby":     func(s *Service) { s.Spec.Processes[0].Standby = "" },
+		"check of the VIP": func(s *Service) { s.Spec.VIPs = []cluster.VIPSpec{{Prefix: netip.MustParsePrefix("192.0.2.1/24")}} },
+		"older version":    func(s *Service) { s.Untracked = cluster.SetOf(b) },
+	} {
+		v, s := scene(a)
+		s.Spec.Processes = []cluster.ProcessSpec{{Standby: "hot"}}
+		s.Spec.Checks = []cluster.CheckSpec{{From: []string{"standby"}, Target: "192.0.2.1:80"}}
+		s.Reports[b] = Report{Unhealthy: true}
+		change(s)
+		v.silent(a)
+		if d := v.Decide(s); d.Move == (name == "stale") {
+			t.Errorf("%s: %s", name, d.Sentence)
 		}
 	}
 }

@@ -42,7 +42,7 @@ type Report struct {
 	NoTicket  bool // its time from the arbiter has run out
 	Epoch     cluster.Epoch
 
-	WasReady   bool // it is not ready, but was when the active node last was; only if KeepsOwnState
+	WasReady   bool // it is not ready, but was until the service failed (see Readiness); only if KeepsOwnState
 	FenceDoubt bool // it cannot be sure to fence the service
 	Replica    cluster.ReplicaState
 	OpenError  string // why the replica cannot be opened; heartbeats do not carry it
@@ -73,6 +73,7 @@ type Service struct {
 	PowerLost bool                       // every copy that was in sync was rebooted: the one that has found most durable goes on
 	Durable   []lock.Durable             // what they have found
 	AllReport bool                       // every node reports on every service, which older versions may not do
+	Untracked cluster.MemberSet          // nodes of older versions, which never report WasReady
 	Approved  bool                       // an approver agreed to the failover from this epoch
 	Approver  string                     // who said so, or declined it; "": nobody has said anything
 	Rewind    *Rewind                    // nil: none is in progress
@@ -92,21 +93,6 @@ func (s *Service) Async() bool {
 // NeverInSync reports whether all volumes of a service are asynchronous. Waiting for a standby to be in sync would never end.
 func NeverInSync(spec *cluster.ServiceSpec) bool {
 	return spec != nil && len(spec.Volumes) > 0 && !slices.ContainsFunc(spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode != "async" })
-}
-
-// Unreplicated describes the writes that a failover can lose even though the standby is in sync. It is empty if there are none.
-func (s *Service) Unreplicated() string {
-	switch {
-	case s.Spec == nil:
-		return ""
-	case s.Async():
-		return "the latest writes, because replication is asynchronous"
-	case slices.ContainsFunc(s.Spec.Memories, func(m cluster.MemorySpec) bool { return m.Checkpoint == "timed" || m.Checkpoint == "async" }):
-		return "changes to memory since the last replicated checkpoint"
-	case slices.ContainsFunc(s.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "sync-on-fsync" }):
-		return "writes that were not fsynced"
-	}
-	return ""
 }
 
 // View is one moment, as the member that decides sees it.
@@ -433,7 +419,7 @@ func (v *View) rank(s *Service, m *Member, name string, place int) (string, int)
 		return name + " is not ready as a standby, so its data may be outdated", 0
 	case s.Stale(m.No):
 		rank -= 1500
-	case s.Lock.Epoch == 0 && s.Lock.Ticket.Term <= 1 && s.Spec.Hot() && KeepsOwnState(s.Spec):
+	case s.Lock.Epoch == 0 && s.Lock.Ticket.Term <= 1 && KeepsOwnState(s.Spec):
 		return "", rank + 3000 // every replication check fails before the first start, and which node reports that first is chance
 	case known && rep.Unhealthy && !(m.No == h.Node && len(s.Spec.Nodes) == 1):
 		rank -= 1000 // only where nobody else can

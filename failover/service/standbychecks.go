@@ -1,14 +1,13 @@
 package service
 
 import (
-	"net/netip"
 	"slices"
 	"strings"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/agent"
+	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/failover/supervise"
-	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // A check with from = ["standby"] tests something that a takeover needs, such as a container image. The standby is
@@ -62,7 +61,7 @@ func (s *Runner) judgeStandbyChecks() {
 	d.mu.Lock()
 	spec := s.Spec()
 	for _, k := range spec.Checks {
-		if s.RunsEverywhere() || !slices.Contains(k.From, supervise.Standby) || slices.Contains(k.From, supervise.Active) || s.checkPaused(k.Name) || namesVIP(&k, spec.VIPs) {
+		if s.RunsEverywhere() || !plan.TestsStandby(&k, spec.VIPs) || s.checkPaused(k.Name) {
 			continue
 		}
 		switch c := d.checks[k.Name]; {
@@ -81,22 +80,11 @@ func (s *Runner) judgeStandbyChecks() {
 	}
 }
 
-// addressLike matches the parts of a text that may be IPv4 or IPv6 addresses.
-var addressLike = lazyregexp.New(`[0-9]+(\.[0-9]+){3}|[0-9A-Fa-f]*:[0-9A-Fa-f]*:[0-9A-Fa-f:]*`)
-
-// namesVIP reports whether the target or the command of a check contains one of the addresses.
-func namesVIP(k *cluster.CheckSpec, vips []cluster.VIPSpec) bool {
-	for _, word := range addressLike.FindAllString(k.Target+" "+strings.Join(k.Argv, " "), -1) {
-		if a, err := netip.ParseAddr(word); err == nil && slices.ContainsFunc(vips, func(v cluster.VIPSpec) bool { return v.Prefix.Addr() == a }) {
-			return true
-		}
-	}
-	return false
-}
-
 // awaitsChecks reports whether a check of the standby has no result yet.
 func (d *Needs) awaitsChecks() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.checked.pending
 }
+
+func namesVIP(k *cluster.CheckSpec, vips []cluster.VIPSpec) bool { return plan.NamesVIP(k, vips) }

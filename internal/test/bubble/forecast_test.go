@@ -13,7 +13,7 @@ import (
 )
 
 // startSelfReplicating starts db with a standby whose check fails while the link is broken or db runs nowhere.
-func startSelfReplicating(w *bubble.World) (nodes []*bubble.Machine, broken *atomic.Bool) {
+func startSelfReplicating(w *bubble.World, keys ...string) (nodes []*bubble.Machine, broken *atomic.Bool) {
 	broken = new(atomic.Bool)
 	w.OnProgram("replicating", func(bubble.Call) (int, string) {
 		if broken.Load() || w.RunsOn("db") == "" {
@@ -36,7 +36,7 @@ service "db" {
     every    = "100ms"
     timeout  = "100ms"
   }
-}`)
+` + strings.Join(keys, "\n") + "\n}")
 	awaitActive(w, "a")
 	awaitProtected(w, nodes[0])
 	time.Sleep(time.Second)
@@ -85,6 +85,59 @@ func TestACheckThatFailsWithTheActiveNodeDoesNotBlockTheFailover(t *testing.T) {
 				nodes, _ := startSelfReplicating(w)
 				fail(nodes[0])
 				awaitActive(w, "b")
+			})
+		})
+	}
+}
+
+func TestAHungPrimaryCanBeFailedOver(t *testing.T) {
+	for _, c := range []struct {
+		then  string
+		stale bool
+	}{{"failover", false}, {"failover", true}, {"ignore", true}} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			bubble.Run(t, func(w *bubble.World) {
+				var hung atomic.Bool
+				w.OnProgram("answers", func(bubble.Call) (int, string) {
+					if hung.Load() && w.RunsOn("db") != "b" {
+						return 1, "no answer"
+					}
+					return 0, ""
+				})
+				nodes, broken := startSelfReplicating(w, `check "port" { exec = ["/bin/true", "answers"] }`, fmt.Sprintf("on_failure {\nrestarts = 0\nthen = %q\n}", c.then))
+				b := nodes[1]
+				if broken.Store(true); c.stale {
+					time.Sleep(10 * time.Second)
+				}
+				if hung.Store(true); c.stale {
+					time.Sleep(10 * time.Second)
+					if r := b.Service("db").Remedy; r == nil || strings.Join(r.Command, " ") != "hanode failover db" {
+						w.Fatalf("the remedy is %+v", r)
+					}
+					bubble.Do(b, api.OpFailover, api.MoveRequest{Service: "db"})
+				}
+				awaitActive(w, "b")
+			})
+		})
+	}
+}
+
+func TestAServiceThatWillNotMoveDoesNotBlockATakeover(t *testing.T) {
+	const automatic = "load = 60\nsite_failover = \"automatic\"\nmax_loss = \"1m\""
+	for name, keys := range map[string]string{"manual": "load = 60", "stopped": automatic} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Run(t, func(w *bubble.World) {
+				a := startTwoSites(w, "c").on["a"]
+				_, token := w.Arbiter("arbiter")
+				bubble.Do(a, api.OpArbiterJoin, api.SiteRequest{Token: token})
+				time.Sleep(5 * time.Second)
+				if a.Apply(twoSiteSpec(w, keys, automatic)); name == "stopped" {
+					time.Sleep(30 * time.Second)
+					bubble.Do(a, api.OpService, api.ServiceRequest{Service: "db", Action: api.ActionStop})
+				}
+				time.Sleep(30 * time.Second)
+				a.PowerOff()
+				w.Until("web is taken over", func() bool { return w.RunsOn("web") == "c" })
 			})
 		})
 	}

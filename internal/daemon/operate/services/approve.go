@@ -28,6 +28,7 @@ type lost struct {
 	held      bool
 	vacant    bool   // no node holds it, so there is no failover to approve
 	stale     string // the node that would be promoted, if its data may be outdated
+	handsOver bool   // the active node has failed, and hands the service over to that node after an approval
 	cacheLost string // why no replica has the writes that were not fsynced; "": one has them
 }
 
@@ -51,6 +52,9 @@ func (b *Handlers) lost(service string) (lost, error) {
 		out.unwell = look.Facts.Reports[s.Lock.Holder.Node].Unhealthy
 		if n := look.Outlook.Stale; n != 0 {
 			out.stale = c.State().MemberName(n)
+		}
+		if to := view.StaleSuccessor(look.Facts); to != nil {
+			out.stale, out.handsOver = to.Name, true
 		}
 	}
 	return out, nil
@@ -122,9 +126,11 @@ func (b *Handlers) word(ctx context.Context, o api.Order, service string, yes bo
 }
 
 // failoverLost is the order to fail over although the active cannot be asked: it is an approval, and the group takes over by the rules.
+// The promotion of a stale standby needs the same approval.
 func (b *Handlers) failoverLost(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, bool, error) {
 	l, err := b.lost(r.Service)
-	if err != nil || l.alive || l.vacant {
+	confirms := l.handsOver && (r.To == "" || r.To == l.stale)
+	if err != nil || l.alive && !confirms || l.vacant {
 		return nil, false, err
 	}
 	if !mayApprove(l.approvers, r.Who) {
