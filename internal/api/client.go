@@ -113,7 +113,7 @@ func (c *Client) do(ctx context.Context, method, path string, body []byte) (*htt
 		req.Header.Set("Content-Type", "application/json")
 		req.Header.Set(headerParts, "1")
 		if WaitsUntilReady(ctx) {
-			req.Header.Set(headerWait, "1")
+			req.Header.Set(headerWait, "2")
 		}
 	}
 	if c.user != "" {

@@ -78,6 +78,7 @@ func (in *inputs) compose() (*api.Status, map[string]*outage) {
 	st.Cluster.UnreachableSites = in.unreachableSites
 	for i := range st.Services {
 		v := &st.Services[i]
+		addFailedCheck(v, st.Alarms)
 		addFullVolume(v, st.Alarms)
 		addDisconnectedActive(v, st.Alarms)
 		if e := in.sites[v.Name]; e != nil && v.Site == e.shared.Holder {

@@ -9,7 +9,6 @@ import (
 
 // addFullVolume degrades a running service whose writes fail for lack of space. Acknowledging the alarm does not change that.
 func addFullVolume(v *api.Service, alarms []api.Alarm) {
-	addFailedCheck(v, alarms)
 	full := slices.ContainsFunc(alarms, func(a api.Alarm) bool {
 		return a.Code == alarm.DiskFull.Code && a.Object == v.Name && a.Member == v.Active
 	})
