@@ -25,9 +25,7 @@ func (b *Runner) backup(ctx context.Context, r *run) (*sandbox.Result, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, block.Timeout, fmt.Errorf("it did not finish within %v", block.Timeout))
 	defer cancel()
 	when := r.when(sv)
-	// A service that has stopped has nothing to flush, and no node could run its hooks.
-	s := b.Cluster.Snapshot().State().ServiceByName(sv.Name)
-	if stopped := s != nil && s.Stopped; r.point == nil && sv.HasMarkHooks() && !stopped {
+	if r.point == nil && sv.HasMarkHooks() && !b.hasStopped(ctx, sv.Name) {
 		var err error
 		if when, err = b.setBookmark(ctx, r); err != nil {
 			return nil, cmp.Or(context.Cause(ctx), fmt.Errorf("cannot set a bookmark: %w", err))
@@ -59,6 +57,15 @@ func (b *Runner) backup(ctx context.Context, r *run) (*sandbox.Result, error) {
 		result.Reason += ": " + lines[len(lines)-1]
 	}
 	return result, err
+}
+
+// hasStopped reports whether a service has finished stopping. It then has nothing to flush, and no node could run its hooks.
+func (b *Runner) hasStopped(ctx context.Context, service string) bool {
+	if !b.Cluster.Snapshot().Tenant(service).Stopped {
+		return false
+	}
+	st, err := api.OpStatus.Get(ctx, b.API, api.StatusQuery{Local: true})
+	return err == nil && st.Service(service) != nil && st.Service(service).State == api.StateStopped
 }
 
 // setBookmark runs the service's mark hooks on the active node, and waits until the bookmark has reached this node's archive.

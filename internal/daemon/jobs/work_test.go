@@ -82,7 +82,10 @@ func TestABackupOfAServiceWithMarkHooksUsesABookmark(t *testing.T) {
 		f.want(f.runJob(theBackup, here), "cannot set a bookmark: the hook failed")
 		f.want(f.runJob(theBackup, api.JobRequest{When: "yesterday"}), "succeeded")
 		f.c.EditService("db", func(s *state.Service) { s.Stopped = true })
-		f.want(f.runJob(theBackup, here), "succeeded")
+		for now, want := range map[string]string{api.StateStopping: "cannot set a bookmark", api.StateStopped: "succeeded"} {
+			daemontest.Answer(f.c.Node("a"), api.OpStatus, &api.Status{Services: []api.Service{{Name: "db", State: now}}}, nil)
+			f.want(f.runJob(theBackup, here), want)
+		}
 	})
 }
 

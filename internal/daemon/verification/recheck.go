@@ -13,49 +13,61 @@ import (
 )
 
 const (
-	retryFailed     = 8 * time.Second
-	retryIncomplete = time.Minute
-	startTime       = 5 * time.Second // for which apply waits for a service before it verifies
+	retryFailed      = 8 * time.Second
+	servicesPerRound = 50
+	startTime        = 5 * time.Second // for which apply waits for a service before it verifies
 )
 
 // checked is the last automatic verification of a service on this node.
 type checked struct {
-	spec     uint64
+	spec     *cluster.ServiceSpec
+	ignore   []string
+	passed   verify.Passed
 	active   string
 	failures int // another node may overwrite them in the shared schedule
 	inputs   map[string]string
-	expires  time.Time
+	at       time.Time
+	lasts    time.Duration
+	backoff  time.Duration // after incomplete results
 }
 
-func (v *Verifier) failuresHere(service string) (n int) {
-	for _, f := range v.current().Open {
-		if f.Service == service && f.Member == v.Self && verify.EndsProtection(f) {
-			n++
+// failuresHere counts the failures of this node that end protection, by service.
+func (v *Verifier) failuresHere(open []api.VerifyFinding) map[string]int {
+	n := map[string]int{}
+	for _, f := range open {
+		if f.Member == v.Self && verify.EndsProtection(f) {
+			n[f.Service]++
 		}
 	}
 	return n
 }
 
 // outdated returns the services whose last result on this node is no longer evidence.
-func (v *Verifier) outdated(ctx context.Context) map[string]checked {
+func (v *Verifier) outdated(ctx context.Context) map[string]bool {
 	inputs := map[string]map[string]string{}
 	for name, c := range v.checked {
 		inputs[name] = c.inputs
 	}
 	changed, st := v.machine.Changed(ctx, inputs), v.Cluster.Snapshot().State()
-	due, valid := map[string]checked{}, map[string]checked{}
+	due, kept, failures := map[string]bool{}, map[string]*checked{}, v.failuresHere(v.current().Open)
 	for i := range st.Services {
 		s := &st.Services[i]
-		now, last := checked{spec: st.Spec.N, active: st.MemberName(s.Lock.Holder.Node), failures: v.failuresHere(s.Name)}, v.checked[s.Name]
-		switch {
-		case s.Stopped || s.Lock.Holder.Node == 0 || now.active == v.Self && now.failures == 0:
-		case now.spec == last.spec && now.active == last.active && now.failures == last.failures && !changed[s.Name] && time.Now().Before(last.expires):
-			valid[s.Name] = last
-		case v.Local.Service(s.Name) != nil:
-			due[s.Name] = now
+		sv, c, active := st.Compiled().Service(s.Name), v.checked[s.Name], st.MemberName(s.Lock.Holder.Node)
+		if sv == nil || v.Local.Service(s.Name) == nil {
+			continue
+		}
+		if c == nil || c.spec != sv && !reflect.DeepEqual(c.spec, sv) {
+			c = &checked{passed: verify.Passed{}}
+		}
+		if c.active != active || c.failures != failures[s.Name] || changed[s.Name] || !slices.Equal(c.ignore, st.Compiled().VerifyIgnore) {
+			c.lasts, c.inputs = 0, nil
+		}
+		c.spec, c.ignore, c.active, kept[s.Name] = sv, st.Compiled().VerifyIgnore, active, c
+		if !s.Stopped && s.Lock.Holder.Node != 0 && (active != v.Self || failures[s.Name] > 0) && time.Since(c.at) >= c.lasts {
+			due[s.Name] = true
 		}
 	}
-	v.checked = valid
+	v.checked = kept
 	return due
 }
 
@@ -84,14 +96,20 @@ func (v *Verifier) Recheck(ctx context.Context) {
 		return // the daemon is stopping
 	}
 	var names []string
-	byActive := map[string][]string{}
 	for _, s := range f.Status.Services {
-		if c, ok := due[s.Name]; ok && s.Active == c.active && s.State == api.StateActive {
-			names, byActive[s.Active] = append(names, s.Name), append(byActive[s.Active], s.Name)
+		if due[s.Name] && s.Active == v.checked[s.Name].active && s.State == api.StateActive {
+			names = append(names, s.Name)
 		}
 	}
 	if len(names) == 0 {
 		return
+	}
+	slices.SortStableFunc(names, func(a, b string) int { return v.checked[a].at.Compare(v.checked[b].at) })
+	names = names[:min(len(names), servicesPerRound)]
+	byActive, passed := map[string][]string{}, map[string]verify.Passed{}
+	for _, name := range names {
+		c := v.checked[name]
+		byActive[c.active], passed[name] = append(byActive[c.active], name), c.passed
 	}
 	var actives []source
 	for name, services := range byActive {
@@ -106,19 +124,25 @@ func (v *Verifier) Recheck(ctx context.Context) {
 	if f.Nodes = append(v.askAll(asking, actives, true), here); ctx.Err() != nil {
 		return
 	}
-	if len(v.current().Open) > 0 || len(verify.Recheck(nil, f, v.Self, names)) > 0 {
+	open := verify.Recheck(nil, f, v.Self, passed)
+	if len(open)+len(v.current().Open) > 0 {
 		v.exchange(ctx) // to build on the latest schedule
-		v.setOpen(ctx, verify.Recheck(v.current().Open, f, v.Self, names))
+		open = verify.Recheck(v.current().Open, f, v.Self, passed)
+		v.setOpen(ctx, open)
 	}
+	failures := v.failuresHere(open)
 	for name, d := range here.Services {
-		c, lasts := due[name], recheck
-		if c.failures = v.failuresHere(name); c.failures > 0 {
-			lasts = retryFailed
-		} else if slices.ContainsFunc(f.Nodes, func(n *verify.Node) bool { return n.Services[name] != nil && n.Services[name].Why != "" }) {
-			lasts = retryIncomplete
+		c := v.checked[name]
+		c.at, c.inputs, c.failures = f.Now, d.Inputs, failures[name]
+		switch {
+		case c.failures > 0 && d.Why == "":
+			c.lasts = retryFailed
+		case here.Interrupted || slices.ContainsFunc(f.Nodes, func(n *verify.Node) bool { return n.Services[name] != nil && n.Services[name].Why != "" }):
+			c.backoff = min(max(2*c.backoff, retryFailed), recheck) // each attempt may leave a thread in a hung file system
+			c.lasts = c.backoff
+		default:
+			c.lasts, c.backoff = recheck, 0
 		}
-		c.inputs, c.expires = d.Inputs, f.Now.Add(lasts)
-		v.checked[name] = c
 	}
 }
 

@@ -32,8 +32,8 @@ const (
 type Verifier struct {
 	Deps
 	machine *collect.Machine
-	turn    chan struct{}      // held during a verification, so that the collectors' load is bounded
-	checked map[string]checked // by service; only for Recheck
+	turn    chan struct{}       // held during a verification, so that the collectors' load is bounded
+	checked map[string]*checked // by service; only for Recheck
 	store
 }
 

@@ -75,6 +75,8 @@ type Node struct {
 	Host     Host
 	Services map[string]*Deployment
 	User     map[string]Fact[Exit] // results of the cluster's verify blocks
+
+	Interrupted bool `json:"-"` // a command did not run to its end, so another attempt may find more
 }
 
 // Host describes a machine, whatever runs on it.

@@ -1,6 +1,7 @@
 package verify
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -18,11 +19,23 @@ func inReadiness(id string) bool {
 	return slices.Contains([]string{"program.installed", "program.accounts", "program.directories", "program.units", "program.kernel-features", "volume.writable"}, id)
 }
 
+// hasRoom reports whether a failure may get an alarm. The limit never hides that a service is unprotected.
+func hasRoom(open []api.VerifyFinding, f api.VerifyFinding) bool {
+	return len(open) < maxOpen || EndsProtection(f) && !slices.ContainsFunc(open, func(o api.VerifyFinding) bool {
+		return o.Service == f.Service && o.Member == f.Member && EndsProtection(o)
+	})
+}
+
+// Passed holds the IDs of the checks that a node has passed with the current spec of a service.
+type Passed map[string]bool
+
 // Recheck runs the blocking checks and the verify blocks of some services on one node, and returns the failures that have an
-// alarm afterward. It needs the same facts as BeforeMove. A skipped check clears nothing.
-func Recheck(open []api.VerifyFinding, facts Facts, node string, services []string) []api.VerifyFinding {
+// alarm afterward. It needs the same facts as BeforeMove. A skipped check clears nothing. It adds to the Passed of each service.
+func Recheck(open []api.VerifyFinding, facts Facts, node string, services map[string]Passed) []api.VerifyFinding {
 	open, checks := slices.Clone(open), checksOf(&facts)
-	for _, facts.Service = range services {
+	for _, facts.Service = range slices.Sorted(maps.Keys(services)) {
+		passed := services[facts.Service]
+		coldStandby := slices.ContainsFunc(eachDeployment.subjects(&facts), func(s *Subject) bool { return s.Node.Name == node && !s.Here.Active && !s.Service.Hot() })
 		// Without the active node's facts, a built-in check cannot tell whether the service runs despite a fault.
 		compared := slices.ContainsFunc(eachDeployment.subjects(&facts), func(s *Subject) bool { return s.Here.Active && s.Here.Why == "" })
 		for _, c := range checks {
@@ -30,7 +43,8 @@ func Recheck(open []api.VerifyFinding, facts Facts, node string, services []stri
 				continue
 			}
 			found := api.VerifyFinding{Check: c.ID, Service: facts.Service, Member: node}
-			for _, f := range c.evaluate(&facts).Findings {
+			result := c.evaluate(&facts)
+			for _, f := range result.Findings {
 				if f.Member == node {
 					found = f
 				}
@@ -38,13 +52,17 @@ func Recheck(open []api.VerifyFinding, facts Facts, node string, services []stri
 			at := slices.IndexFunc(open, func(f api.VerifyFinding) bool {
 				return f.Check == c.ID && f.Service == facts.Service && f.Member == node
 			})
+			passed[c.ID] = passed[c.ID] || found.State == "" && result.Passed > 0
+			if !IsUserCheck(c.ID) && (coldStandby && passed[c.ID] || at >= 0 && open[at].BlocksMove) {
+				found.BlocksMove = true // the fault is new, so it proves nothing that the active node runs despite it
+			}
 			switch failed := found.State == api.VerifyFail; {
 			case found.State == api.VerifySkipped, failed && !compared && !IsUserCheck(c.ID):
 			case at >= 0 && failed:
 				open[at] = found
 			case at >= 0:
 				open = slices.Delete(open, at, at+1)
-			case failed && EndsProtection(found) && !inReadiness(c.ID) && len(open) < maxOpen:
+			case failed && EndsProtection(found) && !inReadiness(c.ID) && hasRoom(open, found):
 				open = append(open, found)
 			}
 		}

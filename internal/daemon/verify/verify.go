@@ -288,13 +288,14 @@ func StillOpen(open []api.VerifyFinding, r *api.VerifyReport, ignore []string) (
 		case r.Service != "" && f.Service != r.Service, found && again.State == api.VerifySkipped:
 			out = append(out, f)
 		case found:
+			again.BlocksMove = again.BlocksMove || f.BlocksMove // a fault is not repaired by spreading to the active node
 			out = append(out, again)
 		}
 	}
 	table := Table()
 	for _, f := range r.Findings(api.VerifyFail) {
 		monitored := slices.ContainsFunc(table, func(c Check) bool { return c.ID == f.Check && c.Kind == Monitored })
-		if (r.Scheduled || EndsProtection(f)) && !monitored && len(out) < maxOpen && !slices.ContainsFunc(out, func(o api.VerifyFinding) bool { return o.Key() == f.Key() }) {
+		if (r.Scheduled || EndsProtection(f)) && !monitored && hasRoom(out, f) && !slices.ContainsFunc(out, func(o api.VerifyFinding) bool { return o.Key() == f.Key() }) {
 			out = append(out, f)
 		}
 	}

@@ -91,6 +91,7 @@ func TestAStandbyIsVerifiedAtApplyAndWhenItsFilesChange(t *testing.T) {
 		reasonWithin15s(w, api.ReasonVerifyFailed, false, nodes...)
 
 		runs := len(w.Calls("license"))
+		nodes[0].Apply(dbSpec(process+`verify "license" { exec = ["/bin/true", "license"] }`, `service "other" { nodes = ["a", "b"] }`))
 		if time.Sleep(20 * time.Second); len(w.Calls("license")) != runs {
 			w.Error("the checks ran again although nothing has changed")
 		}
@@ -98,7 +99,37 @@ func TestAStandbyIsVerifiedAtApplyAndWhenItsFilesChange(t *testing.T) {
 		w.Must(os.WriteFile(app, []byte("#!/bin/sh\n# upgraded\n"), 0o755))
 		reasonWithin15s(w, api.ReasonVerifyFailed, true, nodes...)
 		awaitAlarm(w, nodes[0], alarm.VerifyFailed, "db on b")
-		nodes[0].Apply(dbSpec(process, ""))
+		nodes[0].Apply(dbSpec(process, `service "other" { nodes = ["a", "b"] }`))
 		reasonWithin15s(w, api.ReasonVerifyFailed, false, nodes...)
+	})
+}
+
+func TestANewFaultOnBothNodesEndsProtection(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		app := filepath.Join(w.TempDir(), "app")
+		w.Must(os.WriteFile(app, []byte("#!/bin/sh\n"), 0o755))
+		a, b, _ := startDB(w, fmt.Sprintf(`process "app" { start = [%q] }`, app), "")
+		time.Sleep(10 * time.Second)
+		w.Must(os.WriteFile(app, []byte("#!/bin/missing\n"), 0o755))
+		reasonWithin15s(w, api.ReasonVerifyFailed, true, a, b)
+		if bubble.Do(a, api.OpVerify, api.VerifyRequest{}); a.Service("db").Protection == api.Protected {
+			w.Error("a manual verification restored protection")
+		}
+		w.Must(os.WriteFile(app, []byte("#!/bin/sh\n"), 0o755))
+		reasonWithin15s(w, api.ReasonVerifyFailed, false, a, b)
+	})
+}
+
+func TestStandbysRepeatACheckThatDidNotFinishAndAllReportIt(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		var status atomic.Int32
+		status.Store(-1) // killed
+		w.OnProgram("license", func(bubble.Call) (int, string) { return int(status.Load()), "" })
+		a := w.Site("paris", "a", "b", "c")[0]
+		a.Apply(strings.Replace(dbSpec(`verify "license" { exec = ["/bin/true", "license"] }`, ""), `"b"]`, `"b", "c"]`, 1))
+		time.Sleep(7 * time.Second)
+		status.Store(1)
+		awaitAlarm(w, a, alarm.VerifyFailed, "db on b")
+		awaitAlarm(w, a, alarm.VerifyFailed, "db on c")
 	})
 }

@@ -137,6 +137,8 @@ var table = []entry{
 			run: "^TestSimulatePredicts/$SITUATIONS", timeout: "1h", flags: serial}}},
 	{suite, "forecast", "10 min", "Switchover forecasts, compared with the outages of real programs", debian, []step{
 		{env: debs + "HANODE_FORECAST=${PROGRAMS:-all}", packages: lab, run: "TestForecastsOfRealPrograms", timeout: "1h"}}},
+	{suite, "claims", "5 min", "Random faults in simulated time, acting on what the status claims", "", []step{
+		{packages: "./internal/test/operations", run: "^TestClaimsHoldWhenActedOn$", timeout: "1h", flags: "-walk.seed ${SEED:-1} -walk.seeds ${RUNS:-100}"}}},
 	{suite, "verify", "10 min", "hanode verify with real faults and programs, and its cost", debian + ", " + history, []step{
 		{shell: `[ -n "$HANODE_RELEASED" ] || ` + buildRelease("34251dde").shell},
 		{env: debs + "HANODE_VERIFY=${SERVICES:-20} HANODE_RELEASED=${HANODE_RELEASED:-$PWD/bin/34251dde/hanode}",

@@ -35,7 +35,8 @@ type Machine struct {
 	Statfs   func(string, *unix.Statfs_t) error
 	Adjtimex func(*unix.Timex) (int, error)
 
-	running atomic.Int32 // collectors, including those that hang in a system call
+	running  atomic.Int32 // collectors, including those that hang in a system call
+	statting sync.Map     // the paths for which Changed is waiting
 }
 
 // Command is a program to run.
@@ -67,8 +68,9 @@ type Request struct {
 type collection struct {
 	*Machine
 	Request
-	memo   sync.Map
-	inputs sync.Map // the stamp of each input
+	memo        sync.Map
+	inputs      sync.Map // the stamp of each input
+	interrupted atomic.Bool
 }
 
 func once[T any](c *collection, key string, f func() T) T {
@@ -150,6 +152,7 @@ func (m *Machine) Collect(ctx context.Context, r Request) *verify.Node {
 		in := key.(input)
 		node.Services[in.service].Inputs[in.path] = version.(string)
 	}
+	node.Interrupted = c.interrupted.Load()
 	return node
 }
 
@@ -185,11 +188,13 @@ func (c *collection) run(ctx context.Context, limit time.Duration, cmd Command) 
 	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	ran, err := bounded(ctx, c.Machine, func() verify.Fact[verify.Exit] { return verify.Of(c.Run(limited, cmd)) })
+	if err == nil && ran.Known && ran.Value.Code >= 0 {
+		return ran.Value, nil
+	}
+	c.interrupted.Store(true)
 	switch {
 	case err != nil:
 		return verify.Exit{}, err
-	case ran.Known && ran.Value.Code >= 0:
-		return ran.Value, nil
 	case limited.Err() != nil:
 		return verify.Exit{}, fmt.Errorf("%s did not finish within %v", cmd.Argv[0], limit)
 	case ran.Known:

@@ -33,13 +33,20 @@ func (c *collection) dependsOn(sv *cluster.ServiceSpec, paths ...string) {
 }
 
 // Changed returns the services for which a file differs from its version in verify.Deployment.Inputs.
+// If a file hangs, it returns nothing, and later calls leave that file out until it responds.
 func (m *Machine) Changed(ctx context.Context, inputs map[string]map[string]string) map[string]bool {
-	changed, _ := bounded(ctx, m, func() map[string]bool { // it fails only if the daemon is stopping or overloaded
+	ctx, cancel := context.WithTimeout(ctx, commandTime)
+	defer cancel()
+	changed, _ := bounded(ctx, m, func() map[string]bool {
 		out, now := map[string]bool{}, map[string]string{}
 		for service, files := range inputs {
 			for path, was := range files {
 				if _, ok := now[path]; !ok {
+					if _, hung := m.statting.LoadOrStore(path, true); hung {
+						continue
+					}
 					now[path] = stamp(path)
+					m.statting.Delete(path)
 				}
 				if now[path] != was {
 					out[service] = true
