@@ -51,7 +51,7 @@ func (p *Plan) MarkUnknownTimes() {
 const StepMoved = "starting"
 
 // headerWait is set by a client that wants a move to wait until the service is ready. It is not a key of the request,
-// because older daemons refuse unknown keys.
+// because older daemons refuse unknown keys. The value "1" asks for WaitsUntilReady, and "2" also for WantsConfirmation.
 const headerWait = "Hanode-Wait-Ready"
 
 type noWaitKey struct{}
@@ -64,3 +64,11 @@ func WithoutWaitForReady(ctx context.Context) context.Context {
 // WaitsUntilReady reports whether the caller of a move waits for the service to start. Released clients do not:
 // they would report a completed move as a timeout.
 func WaitsUntilReady(ctx context.Context) bool { return ctx.Value(noWaitKey{}) == nil }
+
+type noConfirmKey struct{}
+
+// WantsConfirmation reports whether a planned change should wait until clients are served, and be rolled back otherwise.
+// Older clients do not ask for that, and their timeouts are too short for it.
+func WantsConfirmation(ctx context.Context) bool {
+	return WaitsUntilReady(ctx) && ctx.Value(noConfirmKey{}) == nil
+}

@@ -117,8 +117,11 @@ func post[R any](w http.ResponseWriter, r *http.Request, answer func(context.Con
 	}
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	if r.Header.Get(headerWait) == "" {
+	switch r.Header.Get(headerWait) {
+	case "":
 		ctx = WithoutWaitForReady(ctx)
+	case "1":
+		ctx = context.WithValue(ctx, noConfirmKey{}, true)
 	}
 	st := &stream{w: w, rc: http.NewResponseController(w), cancel: cancel, parts: r.Header.Get(headerParts) != ""}
 	w.Header().Set("Content-Type", "application/x-ndjson")

@@ -123,6 +123,7 @@ func TestASpecIsRevertedIfItBreaksAnActiveService(t *testing.T) {
 		"check":        {typo, "served again", 3, true},
 		"slow start":   {typo + withVIP, "served again", 3, false},
 		"failed start": {pageCheck + badHook + withVIP, "served again", 3, false},
+		"policy stop":  {pageCheck + badHook + thenStop, "served again", 3, false},
 		"new volume":   {typo + withVolume, "hanode spec revert 1 --plan", 2, false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -188,5 +189,63 @@ func TestThePlanOfAPendingFailoverDoesNotWaitForAStart(t *testing.T) {
 		if took := time.Since(began); took > 2*time.Second {
 			w.Errorf("the plan took %s", took)
 		}
+	})
+}
+
+const thenStop = `on_failure { then = "stop" }`
+
+func TestADrainRestartsAServiceThatItsPolicyHasStopped(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b := startCheckedDB(w, thenStop)
+		b.Break("db")
+		_, err := bubble.Try(a, api.OpDrain, api.MemberRequest{Name: "a"})
+		if wantFailure(w, err, "served again", "exit status 1"); w.RunsOn("db") != "a" {
+			w.Error("db does not run on a")
+		}
+	})
+}
+
+func TestAServiceThatWasNeverReadyDoesNotCancelADrain(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a := w.Site("paris", "a", "b", "w")[0]
+		failWhen(w, "page", func(bubble.Call) bool { return true })
+		a.Apply(checkedDB(pageCheck))
+		awaitActive(w, "a")
+		bubble.Do(a, api.OpDrain, api.MemberRequest{Name: "a"})
+	})
+}
+
+func withNewProcesses(text string) string {
+	return strings.ReplaceAll(text, `start = ["/bin/true"]`, `start = ["/bin/true", "new"]`)
+}
+
+func TestASpecIsConfirmedOnEveryNodeThatRanTheService(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		const inside = pageCheck + "run = \"everywhere\"\nhook \"h\" {\nat = \"before-start\"\nexec = [\"/bin/true\", \"slow\"]\n}"
+		a, _, _ := startDB(w, inside, "")
+		ready := time.Now().Add(8 * time.Second)
+		failWhen(w, "slow", func(bubble.Call) bool { time.Sleep(time.Until(ready)); return false })
+		failWhen(w, "page", func(bubble.Call) bool { return time.Now().Before(ready) })
+		a.Apply(withNewProcesses(dbSpec(inside, "")))
+
+		failWhen(w, "slow", func(c bubble.Call) bool { return c.Node == "b" })
+		_, err := bubble.Try(a, api.OpApply, api.ApplyRequest{Text: dbSpec(inside, "")})
+		wantFailure(w, err, "db was not healthy on b", "not rolled back", "already serves clients with its new processes")
+	})
+}
+
+func TestTheFailureOfANodeDoesNotRevertASpec(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b := startCheckedDB(w, "")
+		result := make(chan error, 1)
+		go func() {
+			_, err := bubble.Try(b, api.OpApply, api.ApplyRequest{Text: withNewProcesses(checkedDB(`failover = "manual"`))})
+			result <- err
+		}()
+		w.Until("the spec is in effect", func() bool { return b.State().Spec.N == 2 })
+		w.Kill(a)
+		time.Sleep(15 * time.Second)
+		bubble.Do(b, api.OpFailover, api.MoveRequest{Service: "db"})
+		w.Must(<-result)
 	})
 }

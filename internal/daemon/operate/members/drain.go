@@ -53,6 +53,8 @@ func (b *Handlers) Drain(ctx context.Context, r api.MemberRequest, p api.Progres
 		return &api.Outcome{Plan: b.Commits.Based(plan)}, nil
 	}
 	before := b.Services.Baseline(ctx, r.Order)
+	m := b.Cluster.Snapshot().State().MemberByName(r.Name)
+	wasDrained := m != nil && m.Drained
 	out, err := b.Commits.CommitOne(ctx, r.Order, "drain", "drain "+r.Name, r.Name+" was drained by "+r.Who, r.Name+" is drained and accepts no services until you run hanode member undrain "+r.Name,
 		&state.Command{MemberSet: &state.MemberSet{Name: r.Name, Drain: true}})
 	if err != nil {
@@ -92,20 +94,23 @@ func (b *Handlers) Drain(ctx context.Context, r api.MemberRequest, p api.Progres
 			return s != nil && s.State == api.StateFailed && s.Active != "" && s.Active != r.Name
 		}), text
 	})
-	if failure := b.confirmDrain(ctx, r, before, p); failure != nil {
+	if failure := b.confirmDrain(ctx, r, before, wasDrained, p); failure != nil {
 		return nil, commit.NotYet(failure, out.Decision)
 	}
 	if err == nil && !done {
 		if err = b.Reporter.Until(ctx, within, p, vacated); err == nil {
-			err = b.confirmDrain(ctx, r, before, p)
+			err = b.confirmDrain(ctx, r, before, wasDrained, p)
 		}
 	}
 	return out, commit.NotYet(err, out.Decision)
 }
 
-func (b *Handlers) confirmDrain(ctx context.Context, r api.MemberRequest, before *api.Status, p api.Progress) error {
+func (b *Handlers) confirmDrain(ctx context.Context, r api.MemberRequest, before *api.Status, wasDrained bool, p api.Progress) error {
 	ctx = context.WithoutCancel(ctx)
 	return b.Services.ConfirmDrain(ctx, r, before, sync.OnceValue(func() error {
+		if wasDrained {
+			return api.Refusal("rollback refused", r.Name+" was already drained", "to allow services on it again, run hanode member undrain "+r.Name)
+		}
 		_, err := b.Undrain(ctx, api.MemberRequest{Order: api.Order{Who: r.Who, Reason: "rollback of the drain"}, Name: r.Name}, nil)
 		return err
 	}), p)

@@ -80,11 +80,17 @@ func (b *Handlers) awaitServed(ctx context.Context, c change, p api.Progress, on
 	settled, activeSince := map[string]func(*api.Service) bool{}, map[string]time.Time{}
 	var within time.Duration
 	for _, name := range pending {
-		settled[name], within = b.Mover.Settling(name, 0), max(within, b.Reporter.Patience(name))
+		patience := b.Reporter.Patience(name)
+		if sv := spec.Service(name); sv != nil {
+			for _, k := range sv.Checks {
+				patience += k.Timeout
+			}
+		}
+		settled[name], within = b.Mover.Settling(name, 0), max(within, patience)
 	}
 	resolved := func(s *api.Service) bool {
 		switch {
-		case s == nil, s.State == api.StateStopped, s.State == api.StateAway: // a later command has taken over
+		case s == nil, s.State == api.StateStopped && b.policyStop(s.Name) == "", s.State == api.StateAway: // a later command has taken over
 			return true
 		case s.State == api.StateActive:
 			activeSince[s.Name] = cmp.Or(activeSince[s.Name], time.Now())
@@ -126,7 +132,7 @@ func (b *Handlers) awaitServed(ctx context.Context, c change, p api.Progress, on
 }
 
 func (b *Handlers) whyNotServed(ctx context.Context, s *api.Service) string {
-	note := s.Note
+	note := cmp.Or(b.policyStop(s.Name), s.Note)
 	if note == "" { // only its active node knows
 		if st, err := b.Reporter.Status(ctx, api.StatusQuery{}); err == nil && st.Service(s.Name) != nil {
 			note = st.Service(s.Name).Note
@@ -139,9 +145,26 @@ func (b *Handlers) whyNotServed(ctx context.Context, s *api.Service) string {
 	return strings.TrimSuffix(fmt.Sprintf("%s was not healthy%s: %s", s.Name, where, note), ": ")
 }
 
+// policyStop says why on_failure has stopped a service. It is "" if the service runs, or if an operator stopped it.
+func (b *Handlers) policyStop(service string) string {
+	c := b.Cluster.Snapshot()
+	if !c.Tenant(service).Stopped {
+		return ""
+	}
+	for _, d := range slices.Backward(c.State().Decisions) {
+		if d.Service == service && d.Kind == "stop" {
+			if d.OrderedBy == "policy" {
+				return d.Sentence
+			}
+			break
+		}
+	}
+	return ""
+}
+
 // Baseline is the status before a change. It is empty if the caller does not wait for the result.
 func (b *Handlers) Baseline(ctx context.Context, o api.Order) *api.Status {
-	if !o.Plan && o.Via == "" && api.WaitsUntilReady(ctx) {
+	if !o.Plan && o.Via == "" && api.WantsConfirmation(ctx) {
 		if st, err := b.Reporter.Status(ctx, api.StatusQuery{Local: true}); err == nil { // it fails only while the daemon stops
 			return st
 		}

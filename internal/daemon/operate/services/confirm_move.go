@@ -3,9 +3,11 @@ package services
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/commit"
 )
@@ -17,7 +19,9 @@ const moveBackWithin = 30 * time.Second
 func (b *Handlers) moveChange(what string, o api.Order, before *api.Status, selected func(*api.Service) bool) change {
 	c := change{what: what, retry: "fix the cause on the target node, then run the command again"}
 	for i := range before.Services {
-		if s := &before.Services[i]; s.Active != "" && (s.State == api.StateActive || s.State == api.StateStarting) && selected(s) {
+		s := &before.Services[i]
+		justReady := s.State == api.StateStarting && s.LastMove != nil && s.LastMove.ReadyMs > 0 // the log is ahead of the heartbeats
+		if s.Active != "" && (s.State == api.StateActive || justReady) && selected(s) {
 			c.services = append(c.services, s.Name)
 		}
 	}
@@ -30,18 +34,38 @@ func (b *Handlers) moveChange(what string, o api.Order, before *api.Status, sele
 
 // moveBack is an ordinary switchover, so it cannot lose data. An automatic failover may get there first.
 func (b *Handlers) moveBack(ctx context.Context, r api.MoveRequest) (_ string, err error) {
+	failed := b.Cluster.Snapshot().Tenant(r.Service)
+	if b.policyStop(r.Service) != "" {
+		if err := b.startElsewhere(ctx, r, failed.Name()); err != nil {
+			return "", err
+		}
+	}
 	for began := time.Now(); ; time.Sleep(5 * confirmEvery) {
 		c := b.Cluster.Snapshot()
-		if t := c.Tenant(r.Service); t.Name() != r.To {
-			if err != nil && (time.Since(began) > moveBackWithin || c.Err() != nil || ctx.Err() != nil) {
-				return "", err
-			}
-			if _, err = b.move(ctx, "switchover", r, nil); err != nil {
-				continue
-			}
+		switch t := c.Tenant(r.Service); {
+		case t.Name() == r.To:
+			return r.Service + " is back on " + r.To, nil
+		case t.Holder != nil && t.Name() != failed.Name(): // a later move takes precedence
+			return r.Service + " has moved to " + t.Name(), nil
+		case err != nil && (time.Since(began) > moveBackWithin || c.Err() != nil || ctx.Err() != nil):
+			return "", err
 		}
-		return r.Service + " is back on " + r.To, nil
+		if _, err = b.move(ctx, "switchover", r, nil); err == nil {
+			return r.Service + " is back on " + r.To, nil
+		}
 	}
+}
+
+// startElsewhere starts a service that on_failure has stopped, and briefly keeps it off the node where it failed.
+func (b *Handlers) startElsewhere(ctx context.Context, r api.MoveRequest, failedOn string) error {
+	if failedOn != r.To {
+		avoid := &state.Avoid{Service: r.Service, Node: failedOn, Until: time.Now().Add(moveBackWithin).UnixMilli(), Who: r.Who}
+		if _, err := b.Commits.Commit(ctx, commit.Signed(r.Order, &state.Command{Avoid: avoid})); err != nil {
+			return err
+		}
+	}
+	_, err := b.Desire(ctx, r.Order, r.Service, "run", 0)
+	return err
 }
 
 // confirmed runs a switchover or a failback, and moves back the services that fail on their targets.
@@ -57,8 +81,14 @@ func (b *Handlers) confirmed(ctx context.Context, kind string, r api.MoveRequest
 		b.awaitEpoch(ctx, out)
 	}
 	c := b.moveChange(kind, r.Order, before, func(s *api.Service) bool {
-		now := b.Cluster.Snapshot().State().ServiceByName(s.Name)
-		return (r.All || s.Name == r.Service) && now != nil && uint64(now.Lock.Epoch) > s.Epoch
+		st := b.Cluster.Snapshot().State()
+		if r.All {
+			return slices.ContainsFunc(st.Decisions, func(d state.Decision) bool {
+				return d.Service == s.Name && d.Kind == kind && d.OrderedBy == r.Who && uint64(d.EpochTo) > s.Epoch
+			})
+		}
+		now := st.ServiceByName(s.Name)
+		return s.Name == r.Service && now != nil && uint64(now.Lock.Epoch) > s.Epoch
 	})
 	if err != nil && len(c.services) > 0 && p != nil { // the client may time out before the final result
 		cause := api.AsError(err)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -25,7 +26,7 @@ type SpecChange struct {
 	Before   *api.Status // see Baseline
 	Old, New *cluster.Spec
 	Version  uint64
-	Revert   func() (string, error) // applies the old spec again, and says so; it may be called repeatedly
+	Revert   func() (string, error) // applies the old spec again, and says so
 }
 
 // ConfirmSpec waits for the services that were active before, and that the new spec restarts or checks differently.
@@ -47,31 +48,59 @@ func (b *Handlers) ConfirmSpec(ctx context.Context, s SpecChange, p api.Progress
 	}
 	began := time.Now()
 	c.refine = func(ctx context.Context, st *api.Status, services []string) {
-		b.askActiveNodes(ctx, st, services, time.Since(began) > checkTrial)
+		b.askActiveNodes(ctx, s.Before, st, services, time.Since(began) > checkTrial)
 	}
+	revert := sync.OnceValues(func() (string, error) {
+		if err := b.mayRevert(ctx, s); err != nil {
+			return "", err
+		}
+		return s.Revert()
+	})
 	c.undo = func(ctx context.Context, name string) (string, error) {
-		did, err := s.Revert()
-		sv := b.Cluster.Snapshot().State().ServiceByName(name)
-		if err == nil && sv != nil && len(sv.Moves) > 0 && uint64(sv.Lock.Epoch) > s.Before.Service(name).Epoch {
-			_, err = b.Desire(ctx, api.Order{Who: s.Order.Who, Reason: "its failovers were caused by a spec that was reverted"}, name, "clear", 0)
+		did, err := revert()
+		o := api.Order{Who: s.Order.Who, Reason: "it failed because of a spec that was reverted"}
+		sv, stopped := b.Cluster.Snapshot().State().ServiceByName(name), b.policyStop(name) != ""
+		failedOver := sv != nil && len(sv.Moves) > 0 && uint64(sv.Lock.Epoch) > s.Before.Service(name).Epoch
+		if err == nil && (failedOver || stopped) {
+			_, err = b.Desire(ctx, o, name, "clear", 0)
+		}
+		if err == nil && stopped {
+			_, err = b.Desire(ctx, o, name, "run", 0)
 		}
 		return did, err
 	}
 	return b.confirm(ctx, c, p)
 }
 
+// mayRevert refuses to replace new processes that serve clients. They may have written data that the old ones would not see.
+func (b *Handlers) mayRevert(ctx context.Context, s SpecChange) error {
+	st, err := b.Reporter.Status(ctx, api.StatusQuery{Local: true})
+	if err != nil {
+		return err
+	}
+	for _, v := range st.Services {
+		old, next := s.Old.Service(v.Name), s.New.Service(v.Name)
+		if v.State == api.StateActive && old != nil && next != nil && !reflect.DeepEqual(old.Processes, next.Processes) {
+			return api.Refusal("rollback refused", v.Name+" already serves clients with its new processes",
+				fmt.Sprintf("correct the spec with hanode spec edit, or review hanode spec revert %d --plan", s.Version-1))
+		}
+	}
+	return nil
+}
+
 // askActiveNodes corrects the state of services with what their nodes report. Heartbeats may predate a spec change,
 // and do not show a check that is on trial.
-func (b *Handlers) askActiveNodes(ctx context.Context, st *api.Status, services []string, trialOver bool) {
+func (b *Handlers) askActiveNodes(ctx context.Context, before, st *api.Status, services []string, trialOver bool) {
 	now := b.Cluster.Snapshot().State()
 	reports := map[string]*api.Status{b.Self: st}
 	for _, name := range services {
 		s, spec := st.Service(name), now.Compiled().Service(name)
-		if s == nil || spec == nil {
+		if s == nil || spec == nil || s.State == api.StateStopped || s.State == api.StateAway {
 			continue
 		}
+		holder, verdict := b.Cluster.Snapshot().Tenant(name), *s
 		for _, node := range s.Nodes {
-			if node != s.Active && !slices.Contains(s.ServedBy, node) {
+			if node != holder.Name() && !slices.Contains(before.Service(name).ServedBy, node) {
 				continue
 			}
 			report, asked := reports[node]
@@ -80,15 +109,35 @@ func (b *Handlers) askActiveNodes(ctx context.Context, st *api.Status, services 
 				reports[node] = report
 			}
 			switch {
-			case report == nil || report.Service(name) == nil:
-				s.State, s.Note = api.StateMoving, node+" does not answer"
+			case report == nil || report.Service(name) == nil: // the failure of a node says nothing about the spec
+				verdict.State, verdict.Note = api.StateMoving, node+" is unreachable"
 			case report.Cluster.SpecVersion < now.Spec.N || report.Service(name).RestartPending:
-				s.State, s.Note = api.StateMoving, node+" does not run it with the current spec yet"
-			case s.State == api.StateActive:
-				s.State, s.Note = stateByChecks(report.Service(name), spec, trialOver)
+				verdict.State, verdict.Note = api.StateMoving, node+" does not run it with the current spec yet"
+			case verdict.State != api.StateActive:
+				continue
+			case holder.Everywhere && b.isUnhealthyOn(name, node):
+				verdict.State, verdict.Note = api.StateFailed, "see hanode service logs "+name
+			case holder.Everywhere && !isUpOn(report.Service(name), node):
+				verdict.State, verdict.Note = api.StateStarting, "it is still starting"
+			default:
+				verdict.State, verdict.Note = stateByChecks(report.Service(name), spec, trialOver)
 			}
+			verdict.Active = node
 		}
+		*s = verdict
 	}
+}
+
+func (b *Handlers) isUnhealthyOn(service, node string) bool {
+	c := b.Cluster.Detail(service)
+	look, ok := c.Look(c.Tenant(service).No)
+	m := c.State().MemberByName(node)
+	return ok && m != nil && look.Facts.Reports[m.No].Unhealthy
+}
+
+// isUpOn takes a node's own report of a service that runs everywhere. ServedBy alone does not show a restart in progress.
+func isUpOn(s *api.Service, node string) bool {
+	return slices.Contains(s.ServedBy, node) && !slices.ContainsFunc(s.Processes, func(p api.Process) bool { return p.State != "running" })
 }
 
 // reportOf returns the local status of another node, or nil.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
@@ -38,5 +37,5 @@ func (b *Handlers) confirm(ctx context.Context, o api.Order, before *api.Status,
 		return fmt.Sprintf("The previous spec was restored as version %d", out.Spec), nil
 	}
 	return b.Services.ConfirmSpec(ctx, services.SpecChange{Order: o, Before: before, Old: old.spec, New: next, Version: version,
-		Revert: sync.OnceValues(revert)}, p)
+		Revert: revert}, p)
 }
