@@ -204,8 +204,12 @@ func reached(v *api.Service, goal string) bool {
 // hasInSyncStandby reports whether a service would be protected within its site if it had free space, passed its checks and needed no approval.
 func hasInSyncStandby(v *api.Service) bool {
 	reasons := v.ReasonsWithinSite()
+	unrelated := []string{api.ReasonDiskFull, api.ReasonApprovalNeeded, api.ReasonCheckFailed, api.ReasonVerifyFailed}
+	if v.Outlook == api.OutlookFailover {
+		unrelated = append(unrelated, api.ReasonNoSpareVote) // only the active node has none
+	}
 	return v.StandbyState == "in-sync" && len(reasons) > 0 &&
 		!slices.ContainsFunc(reasons, func(r string) bool {
-			return r != api.ReasonDiskFull && r != api.ReasonApprovalNeeded && r != api.ReasonCheckFailed
+			return !slices.Contains(unrelated, r)
 		})
 }

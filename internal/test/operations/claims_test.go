@@ -47,10 +47,11 @@ func TestNothingIsProtectedWithoutASpareVote(t *testing.T) {
 }
 
 func TestAServiceIsNotProtectedIfItsNodeCannotReachTheWitness(t *testing.T) {
-	scenario(t, steps{running(block("db", "a b"), block("app", "a b", activeActive))}, func(e *env) {
+	scenario(t, steps{running(block("db", "a b", withVolume), block("app", "a b", activeActive))}, func(e *env) {
 		e.Partition([]*bubble.Machine{e.a}, []*bubble.Machine{e.w})
 		for _, m := range []*bubble.Machine{e.a, e.b} {
 			e.awaitStatus(m, "services[db].protection_reasons=no-spare-vote", "services[db].outlook=failover", "services[app].protection_reasons=no-spare-vote")
+			bubble.Do(m, api.OpWait, api.WaitRequest{Service: "db", For: api.WaitInSync})
 		}
 	})
 }
