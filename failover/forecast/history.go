@@ -1,6 +1,7 @@
 package forecast
 
 import (
+	"cmp"
 	"reflect"
 	"slices"
 	"time"
@@ -52,25 +53,26 @@ func (h *History) current(service string) *cluster.ServiceSpec {
 // starts returns the starts within this site that say something about the next one, newest first, and the reason to give if none is of use.
 func (h *History) starts(spec *cluster.ServiceSpec) (valid []Move, whyNone string) {
 	since := h.unchangedSince(spec)
-	whyNone = "no start of the service has been measured yet"
 	newest := true
 	for _, m := range h.Moves[spec.Name] {
 		switch {
 		case m.BetweenSites:
 			continue
 		case !since.precedes(m):
-			return valid, since.why
+			return valid, cmp.Or(whyNone, since.why)
 		case m.Ready == 0 && newest: // older measurements would promise what the service may no longer do
 			return nil, "the last start of the service was not measured or has not finished"
 		case m.Ready == 0:
-		case h.interrupted(spec.Name, m), overran(spec, m):
-			whyNone = "the last start of the service was interrupted"
+		case h.interrupted(spec.Name, m):
+			whyNone = cmp.Or(whyNone, "the last start of the service was interrupted")
+		case overran(spec, m):
+			whyNone = cmp.Or(whyNone, "the last start of the service took longer than its start_timeout")
 		default:
 			valid = append(valid, m)
 		}
 		newest = false
 	}
-	return valid, whyNone
+	return valid, cmp.Or(whyNone, "no start of the service has been measured yet")
 }
 
 // interrupted reports whether a start became ready only after a failure or a command. Its duration then includes a repair.

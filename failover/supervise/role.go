@@ -148,7 +148,10 @@ func (p *proc) command(what string, argv []string, timeout time.Duration, then f
 		defer cancel()
 		res, err := launch.Run(ctx, prog)
 		if err == nil && res.Code != 0 {
-			err = fmt.Errorf("the %s command %s exited with status %d: %s", what, argv[0], res.Code, launch.Line(res.Output, 256))
+			err = fmt.Errorf("the %s command %s exited with status %d", what, argv[0], res.Code)
+			if output := launch.Line(res.Output, 256); output != "" {
+				err = fmt.Errorf("%w: %s", err, output)
+			}
 		}
 		if p.s.cfg.Output != nil {
 			for line := range strings.Lines(string(res.Output)) {

@@ -58,7 +58,10 @@ func TestAPromotionWaitsUntilTheStandbyIsReady(t *testing.T) {
 		} else {
 			w.SaidReady("p")
 		}
-		wantError(t, <-promotion, c.want)
+		err := <-promotion
+		if wantError(t, err, c.want); err != nil && strings.Contains(err.Error(), "status 1:") {
+			t.Errorf("a colon introduces no output: %v", err)
+		}
 	}
 }
 

@@ -249,3 +249,23 @@ func TestTheFailureOfANodeDoesNotRevertASpec(t *testing.T) {
 		w.Must(<-result)
 	})
 }
+
+func TestASpecIsRevertedAtTheFirstFailover(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		_, b := startCheckedDB(w, pageCheck)
+		const badHook = "hook \"h\" {\nat = \"before-start\"\nexec = [\"/bin/true\", \"slow\"]\n}\n"
+		failWhen(w, "slow", func(bubble.Call) bool { time.Sleep(time.Second); return true })
+		_, err := bubble.Try(b, api.OpApply, api.ApplyRequest{Text: withNewProcesses(checkedDB(pageCheck + badHook))})
+		var kinds []string
+		for _, d := range b.State().Decisions {
+			if d.Kind == "apply" || d.Kind == "failover" {
+				kinds = append(kinds, d.Kind)
+			}
+		}
+		if w.Log(kinds); !strings.Contains(strings.Join(kinds, " "), "apply failover apply") {
+			w.Error("want one failover before the rollback")
+		}
+		wantFailure(w, err, "db was not healthy on a", "b took over", "404", "served again")
+		awaitProtected(w, b)
+	})
+}

@@ -30,6 +30,8 @@ type change struct {
 	undo func(ctx context.Context, service string) (string, error)
 	// refine corrects this node's view of the services. It is nil if the heartbeats are evidence enough.
 	refine func(ctx context.Context, st *api.Status, services []string)
+	// failedOver describes a failover that already proves the failure of a service, or returns "". It may be nil.
+	failedOver func(*api.Service) string
 }
 
 // confirm waits until the services of a change serve clients. It rolls back as soon as one fails, waits for the
@@ -40,9 +42,11 @@ func (b *Handlers) confirm(ctx context.Context, c change, p api.Progress) error 
 	var failed, undone []string
 	e := &api.Error{Code: api.CodeFailed, What: c.what + " failed", Do: c.retry}
 	var undoErr error
-	err := b.awaitServed(ctx, c, p, func(s *api.Service) {
+	err := b.awaitServed(ctx, c, p, func(s *api.Service, why string) {
 		if failed = append(failed, s.Name); len(failed) == 1 {
-			e.Why = b.whyNotServed(ctx, s)
+			if e.Why = why; why == "" {
+				e.Why = b.whyNotServed(ctx, s)
+			}
 		}
 		if p != nil {
 			p(api.Step{Text: s.Name + " is not healthy after the " + c.what, State: "failed"})
@@ -75,7 +79,7 @@ func (b *Handlers) confirm(ctx context.Context, c change, p api.Progress) error 
 
 // awaitServed waits until each service is active or has been passed to onFailure. If that is nil, it waits for failed
 // services to recover.
-func (b *Handlers) awaitServed(ctx context.Context, c change, p api.Progress, onFailure func(*api.Service)) error {
+func (b *Handlers) awaitServed(ctx context.Context, c change, p api.Progress, onFailure func(s *api.Service, why string)) error {
 	pending, spec := slices.Clone(c.services), b.Cluster.Snapshot().State().Compiled()
 	settled, activeSince := map[string]func(*api.Service) bool{}, map[string]time.Time{}
 	var within time.Duration
@@ -99,10 +103,17 @@ func (b *Handlers) awaitServed(ctx context.Context, c change, p api.Progress, on
 		}
 		delete(activeSince, s.Name)
 		waitsForGroup := s.State == api.StateStarting && s.Active == ""
-		if onFailure == nil || waitsForGroup || !settled[s.Name](s) {
+		if onFailure == nil || waitsForGroup {
 			return false
 		}
-		onFailure(s)
+		why := ""
+		if c.failedOver != nil {
+			why = c.failedOver(s)
+		}
+		if why == "" && !settled[s.Name](s) {
+			return false
+		}
+		onFailure(s, why)
 		return true
 	}
 	for advanced, told := time.Now(), false; len(pending) > 0; time.Sleep(confirmEvery) {

@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/agent"
+	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/failover/supervise"
 	"github.com/hanode/hanode/internal/api"
@@ -50,6 +52,7 @@ func (b *Handlers) ConfirmSpec(ctx context.Context, s SpecChange, p api.Progress
 	c.refine = func(ctx context.Context, st *api.Status, services []string) {
 		b.askActiveNodes(ctx, s.Before, st, services, time.Since(began) > checkTrial)
 	}
+	c.failedOver = func(v *api.Service) string { return b.failoverSince(s, v) }
 	revert := sync.OnceValues(func() (string, error) {
 		if err := b.mayRevert(ctx, s); err != nil {
 			return "", err
@@ -70,6 +73,24 @@ func (b *Handlers) ConfirmSpec(ctx context.Context, s SpecChange, p api.Progress
 		return did, err
 	}
 	return b.confirm(ctx, c, p)
+}
+
+// failoverSince describes the failover of a service that its node gave up after the change, or returns "".
+func (b *Handlers) failoverSince(s SpecChange, v *api.Service) string {
+	// A program without a check looks active as soon as it starts on the next node, and mayRevert would then refuse.
+	unready := v.State == api.StateStarting && forecast.ProvesReadiness(s.New.Service(v.Name))
+	if !unready && v.State != api.StateFailed {
+		return ""
+	}
+	for _, d := range slices.Backward(b.Cluster.Snapshot().State().Decisions) {
+		if d.Kind == "apply" {
+			break
+		}
+		if d.Service == v.Name && d.Kind == "failover" && d.Cause() == state.CauseGaveUp {
+			return fmt.Sprintf("%s was not healthy on %s. %s", v.Name, d.From, d.Sentence)
+		}
+	}
+	return ""
 }
 
 // mayRevert refuses to replace new processes that serve clients. They may have written data that the old ones would not see.
