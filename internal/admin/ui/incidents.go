@@ -42,6 +42,9 @@ func problemsOnStatus(w io.Writer, s *api.Status, l layout, o Options) bool {
 			}
 		}
 	}
+	if !l.grouped && len(open) > 0 && !open[0].Active() { // an ended incident must not displace every active alarm
+		l.alarms = max(l.alarms, 1)
+	}
 	draw(true)
 	alarms := alarmsOnStatus(w, s, l, o)
 	draw(false)

@@ -19,6 +19,19 @@ func TestAnAlarmIsDrawnAboveAnEndedIncident(t *testing.T) {
 	}
 }
 
+func TestEndedIncidentsDoNotDisplaceTheOnlyAlarm(t *testing.T) {
+	s := &api.Status{Cluster: api.Cluster{Quorum: true}, Alarms: []api.Alarm{{Code: "not-ready", Severity: "warn", Object: "db"}},
+		Services: []api.Service{{Name: "db", State: api.StateActive, Protection: api.Degraded}}}
+	for range screenLines {
+		s.Incidents = append(s.Incidents, api.Incident{ID: "I-1", Affected: 1, Ended: api.At(time.Unix(1, 0))})
+	}
+	var b strings.Builder
+	Status(&b, s, Options{})
+	if !strings.Contains(b.String(), "WARN  not-ready") || !strings.Contains(b.String(), "more incidents") {
+		t.Error(b.String())
+	}
+}
+
 func TestOnlyNodesThatRunAServiceAreListedAsActive(t *testing.T) {
 	for want, servedBy := range map[string][]string{"b, d": {"b", "d"}, "-": nil} {
 		v := &api.Service{Run: "everywhere", Nodes: []string{"a", "b", "d"}, ServedBy: servedBy}
