@@ -457,7 +457,7 @@ var reasonTitles = map[string]string{
 	api.ReasonHeld:              "The failover limit is reached for %s.",
 	api.ReasonFenceUnverified:   "Fencing is not verified for %s.",
 	api.ReasonVerifyFailed:      "The standby of %s failed a check.",
-	api.ReasonQuorumAtRisk:      "A member could not take part in a failover of %s.",
+	api.ReasonQuorumAtRisk:      "A failover of %s may fail.",
 	api.ReasonCheckFailed:       "A check of %s is failing.",
 	api.ReasonSiteSilent:        "The other site has not reported on %s.",
 	api.ReasonRemoteResync:      "The remote replica of %s is not in sync.",
@@ -503,10 +503,33 @@ func (r *reading) degraded() *api.Headline {
 	for _, reason := range first.ProtectionReasons {
 		if title := reasonTitles[reason]; title != "" {
 			h.Title = strings.Replace(title, "%s", services(r.withReason(reason)), 1)
+			if reason == api.ReasonQuorumAtRisk {
+				h.Title = sentences(r.quorumRisk(), h.Title)
+			}
 			break
 		}
 	}
 	return h
+}
+
+// quorumRisk names the reachable members that cannot take part in a failover.
+func (r *reading) quorumRisk() string {
+	var stalled, pairs, text []string
+	for _, a := range r.Alarms {
+		switch a.Code {
+		case alarm.CannotVote.Code:
+			stalled = addOnce(stalled, a.Object)
+		case alarm.ConnectionFailed.Code:
+			pairs = addOnce(pairs, "between "+strings.Replace(a.Object, "/", " and ", 1))
+		}
+	}
+	if slices.Sort(stalled); len(stalled) > 0 {
+		text = append(text, list(stalled, "and")+" cannot vote.")
+	}
+	if slices.Sort(pairs); len(pairs) > 0 {
+		text = append(text, "Connections are failing "+list(pairs, "and")+".")
+	}
+	return sentences(text...)
 }
 
 func (r *reading) withReason(reason string) []string {

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
 )
 
@@ -60,6 +61,19 @@ func TestTheHeadlineNamesTheCauseAndSaysWhetherClientsAreServed(t *testing.T) {
 		if h := Headline(&w.status); h.Line() != c.line || h.Level != c.level || h.Clients != c.clients {
 			t.Errorf("got %s, %q, %q\nwant %s, %q, %q", h.Level, h.Clients, h.Line(), c.level, c.clients, c.line)
 		}
+	}
+}
+
+func TestTheHeadlineNamesTheMemberThatPutsTheQuorumAtRisk(t *testing.T) {
+	failed := alarm.ConnectionFailed.Code
+	for want, alarms := range map[string][]api.Alarm{
+		"":                nil,
+		"w cannot vote. ": {{Code: alarm.CannotVote.Code, Object: "w"}},
+		"Connections are failing between a and w and between b and w. ": {{Code: failed, Object: "b/w"}, {Code: failed, Object: "a/w"}, {Code: failed, Object: "a/w"}},
+	} {
+		s := &newWorld(t, "b", 1).status
+		s.Alarms, s.Services[0].Protection, s.Services[0].ProtectionReasons = alarms, api.Degraded, []string{api.ReasonQuorumAtRisk}
+		equal(t, "title", Headline(s).Title, want+"A failover of s1 may fail.")
 	}
 }
 
