@@ -14,6 +14,7 @@ const (
 	OperationsWithin = 10 * time.Minute
 
 	suspectWithin    = 2 * time.Minute // the summary of a failed service names a disruptive operation that is this recent
+	backdatedBy      = time.Second     // an outage counts from the last healthy sample, which may precede its cause
 	operationsBefore = 5               // an incident keeps this many from before it began
 	operationsKept   = 15              // and this many in all
 )
@@ -24,7 +25,8 @@ type Operation struct {
 	At         time.Time
 	Text       string
 	Services   []string `json:"-"`          // those that it concerns; none: all of them
-	Disruptive bool     `json:",omitempty"` // it can make a working service fail: a drain, or a change to the service's spec
+	Disruptive bool     `json:",omitempty"` // it can make a working service fail: a drain that is still in effect, or a change to the service's spec
+	Member     string   `json:",omitempty"` // the node that it drained or undrained
 	RevertTo   uint64   `json:",omitempty"` // the previous spec version, if returning to it would add or delete no service or volume
 }
 
@@ -41,6 +43,11 @@ func (t *Tracker) noteOperations(r *record) {
 		if n > 0 && op.ID <= r.Operations[n-1].ID || r.Began.Sub(op.At) > OperationsWithin || len(op.Services) > 0 && !slices.ContainsFunc(op.Services, affected) {
 			continue
 		}
+		for i := range r.Operations {
+			if earlier := &r.Operations[i]; op.Member != "" && !op.Disruptive && earlier.Member == op.Member { // the drain has been undone
+				earlier.Disruptive = false
+			}
+		}
 		switch {
 		case n >= operationsBefore && op.At.Before(r.Began):
 			r.Operations = slices.Delete(r.Operations, 0, 1)
@@ -51,33 +58,53 @@ func (t *Tracker) noteOperations(r *record) {
 	}
 }
 
-// suspect returns the disruptive operation that preceded the failure of a service, or nil.
-func (r *record) suspect() *Operation {
-	for i, op := range slices.Backward(r.Operations) {
-		if before := r.Began.Sub(op.At); r.Cause == api.CauseService && op.Disruptive && before > -downAfter && before < suspectWithin {
-			return &r.Operations[i]
+// suspects returns the disruptive operations that preceded a failure in the incident, the latest first.
+func (r *record) suspects() (out []Operation) {
+	for _, op := range slices.Backward(r.Operations) {
+		if r.Cause == api.CauseService && op.Disruptive && !r.failureAfter(op).IsZero() {
+			out = append(out, op)
 		}
 	}
-	return nil
+	return out
+}
+
+// failureAfter returns when an outage began soon after an operation, or the zero time. A service that fails again
+// continues its incident, so its present outage may follow an operation that is more recent than the incident.
+func (r *record) failureAfter(op Operation) time.Time {
+	if before := r.Began.Sub(op.At); before > -downAfter && before < suspectWithin {
+		return r.Began
+	}
+	for _, o := range r.Services {
+		concerned := len(op.Services) == 0 || slices.Contains(op.Services, o.Name)
+		if before := o.Since.Sub(op.At); concerned && before > -backdatedBy && before < suspectWithin {
+			return o.Since
+		}
+	}
+	return time.Time{}
 }
 
 // suspectSentence states only the sequence of events, because the operation may be unrelated.
 func (r *record) suspectSentence() string {
-	op := r.suspect()
-	if op == nil {
+	ops := r.suspects()
+	if len(ops) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("The outage began about %s after %s.", human.Duration(max(time.Second, r.Began.Sub(op.At).Round(time.Second))), op.Text)
+	subject, began := "The outage", r.failureAfter(ops[0])
+	if !began.Equal(r.Began) {
+		subject = "The latest outage"
+	}
+	return fmt.Sprintf("%s began about %s after %s.", subject, human.Duration(max(time.Second, began.Sub(ops[0].At).Round(time.Second))), ops[0].Text)
 }
 
 // revertRemedy is the first step of an alarm's remedy. It is empty if the spec has changed again,
 // because a revert would undo that change too.
 func (r *record) revertRemedy() string {
-	op := r.suspect()
-	if op == nil || op.RevertTo == 0 || op.RevertTo+1 != r.specVersion || !r.active() {
-		return ""
+	for _, op := range r.suspects() {
+		if op.RevertTo != 0 && op.RevertTo+1 == r.specVersion && r.active() {
+			return fmt.Sprintf("if spec version %d is the cause, run hanode spec revert %d; ", op.RevertTo+1, op.RevertTo)
+		}
 	}
-	return fmt.Sprintf("if spec version %d is the cause, run hanode spec revert %d; ", op.RevertTo+1, op.RevertTo)
+	return ""
 }
 
 // RevertRemedy returns the beginning of the remedy for a service that is down after a spec change, or "".

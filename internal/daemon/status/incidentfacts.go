@@ -36,8 +36,9 @@ func operationsAfter(log *state.State, event uint64, now time.Time) (out []incid
 		switch family, _, _ := strings.Cut(e.Kind, "-"); {
 		case e.Kind == "spec":
 			describeSpecChange(&op, log, e.Object)
-		case slices.Contains([]string{"drained", "undrained", "member-added", "member-removed", "recovered"}, e.Kind):
-			op.Disruptive = e.Kind == "drained"
+		case e.Kind == "drained" || e.Kind == "undrained":
+			op.Member, op.Disruptive = e.Object, e.Kind == "drained"
+		case slices.Contains([]string{"member-added", "member-removed", "recovered"}, e.Kind):
 		case slices.Contains([]string{"move-requested", "rewind-requested", "avoid", "check-pause", "check-resume"}, e.Kind),
 			family == "service" && e.Kind != "service-hold", family == "volume":
 			op.Services = []string{e.Object}

@@ -4,8 +4,18 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
 )
+
+func TestADrainAndItsEndNameTheMember(t *testing.T) {
+	log := new(state.State)
+	log.Events = []state.Event{{ID: 1, Kind: "drained", Object: "a"}, {ID: 2, Kind: "undrained", Object: "a"}}
+	ops := operationsAfter(log, 0, time.UnixMilli(0))
+	if len(ops) != 2 || ops[0].Member != "a" || ops[1].Member != "a" || !ops[0].Disruptive || ops[1].Disruptive {
+		t.Errorf("got %+v, want a disruptive and a harmless operation on a", ops)
+	}
+}
 
 func TestTheStatusListsAnIncidentOfOtherNodesOnce(t *testing.T) {
 	recordedBy := func(node string) *api.Status {

@@ -185,3 +185,20 @@ func TestAServiceThatIsPinnedToAnUnreachableNodeIsNotCalledDown(t *testing.T) {
 		mentions(w, b.Status().Alarms, "db may be down", "!member replace")
 	})
 }
+
+func TestARelapseAfterASpecChangeOffersTheRevert(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		ping := switchablePing(w)
+		a, _, _ := startDB(w, pingCheck, "")
+		time.Sleep(10 * time.Second)
+		ping.Store(1)
+		time.Sleep(20 * time.Second)
+		ping.Store(0)
+		time.Sleep(10 * time.Second)
+		a.Apply(dbSpec(strings.Replace(pingCheck, `check "`, `check "new-`, 1), ""))
+		time.Sleep(7 * time.Second)
+		ping.Store(1)
+		w.Until("the revert is offered", func() bool { return strings.Contains(fmt.Sprint(a.Status().Alarms), "hanode spec revert 1;") })
+		mentions(w, bubble.Do(a, api.OpIncident, ""), "The latest outage began", "after root applied spec version 2.")
+	})
+}
