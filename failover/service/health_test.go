@@ -192,3 +192,20 @@ func TestTheLogHasExitCodesAndFailedStops(t *testing.T) {
 		}
 	})
 }
+
+func TestAHotStandbyIsNotReadyBeforeItsPromoteCommandHasSucceeded(t *testing.T) {
+	var reported decide.Health
+	s := bare(t, new(ended), func(e decide.Event) { reported = e.(decide.Health) })
+	s.terms.Store(&cluster.ServiceSpec{Healthy: "all", Processes: []cluster.ProcessSpec{{Name: "p", Standby: "hot", Promote: []string{"promote"}}},
+		Checks: []cluster.CheckSpec{{Name: "port", From: []string{"active"}}}})
+	s.noteUp()
+	s.active.Store(true)
+	s.beginTimeline(orderOpen{epoch: 1, at: 1})
+	s.onCheck(agent.Status{Name: "port", State: agent.StateOK, LastOK: 1})
+	if s.Tend(2); reported.Ready {
+		t.Error("it is ready while its promote command is running")
+	}
+	if s.noteUp(); !reported.Ready {
+		t.Error("it is not ready after its promotion")
+	}
+}

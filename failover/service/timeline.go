@@ -2,6 +2,7 @@ package service
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
@@ -33,7 +34,9 @@ func (s *Runner) beginTimeline(o orderOpen) {
 	s.life.Add(1)
 	s.openedAt, s.readyAt, s.steps, s.claimedAt, s.told = o.at, 0, nil, 0, state.Decision{}
 	s.zero = o.at.Add(-o.since)
-	s.health = healthState{up: s.health.up && s.Spec().Hot()}
+	// The checks of a hot standby may pass before its promote command has succeeded.
+	promotes := slices.ContainsFunc(s.Spec().Processes, func(p cluster.ProcessSpec) bool { return len(p.Promote) > 0 })
+	s.health = healthState{up: s.health.up && s.Spec().Hot() && !promotes}
 	s.checks, s.outage, s.pending = nil, outage{}, false
 }
 
