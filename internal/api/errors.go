@@ -64,7 +64,11 @@ type Error struct {
 	Problems List[Diagnostic] `json:"problems"`
 	Steps    List[Step]       `json:"steps"` // what had been done, and undone, before it ended
 	Exit     int              `json:"exit"`  // filled when it is sent
-	cause    error
+
+	Remedies []Remedy `json:"remedies,omitempty"` // commands that Do offers, the least harmful first
+
+	advice *string // Do without the remedies; nil: this process has offered none
+	cause  error
 }
 
 func (e *Error) Error() string {

@@ -9,7 +9,9 @@ type Daemon interface {
 }
 
 // ErrorQualifier is a Daemon that can replace the error of any handler with a more accurate one.
-type ErrorQualifier interface{ QualifyError(error) error }
+type ErrorQualifier interface {
+	QualifyError(context.Context, error) error
+}
 
 // Handlers maps operations to the functions that carry them out. Fill it with the Bind methods of the
 // operations, so that the compiler checks each function's type.

@@ -112,7 +112,7 @@ func (o Op[R, A]) Call(ctx context.Context, b Backend, r R, p Progress) (answer 
 	}
 	answer, err = handler(ctx, r, p)
 	if q, ok := b.(ErrorQualifier); ok && err != nil {
-		err = q.QualifyError(err)
+		err = q.QualifyError(ctx, err)
 	}
 	return answer, err
 }

@@ -168,6 +168,8 @@ type SiteCopy struct {
 	Silent    bool            `json:"silent,omitempty"`     // its node did not answer
 	Progress  *ResyncProgress `json:"progress,omitempty"`   // of a first copy or resync, once it is measured
 
+	Distrusted bool `json:"distrusted,omitempty"` // it was restored or changed outside hanode
+
 	Planned  bool   `json:"planned,omitempty"`  // capacity, requires and apart place the service on this node
 	Unplaced string `json:"unplaced,omitempty"` // why no node could run the service if all services of its site failed over
 }

@@ -2,9 +2,9 @@ package operate
 
 import "github.com/hanode/hanode/internal/api"
 
-// QualifyError keeps a daemon from denying that something exists before it has the cluster's state. After a start, that state is empty
+// qualifyNotFound keeps a daemon from denying that something exists before it has the cluster's state. After a start, that state is empty
 // until a leader has confirmed the log.
-func (b *Backend) QualifyError(err error) error {
+func (b *Backend) qualifyNotFound(err error) error {
 	if api.AsError(err).Code != api.CodeNotFound {
 		return err
 	}

@@ -1,0 +1,30 @@
+package operate
+
+import (
+	"context"
+	"time"
+
+	"github.com/hanode/hanode/internal/api"
+)
+
+// dryRunWait bounds how long the dry runs of its remedies delay a refusal.
+const dryRunWait = 2 * time.Second
+
+// inDryRun marks the context of such a dry run, whose own remedies nobody reads.
+type inDryRun struct{}
+
+// QualifyError implements api.ErrorQualifier. It withdraws each remedy whose handler refuses a dry run.
+func (b *Backend) QualifyError(ctx context.Context, err error) error {
+	if ctx.Value(inDryRun{}) == nil {
+		ctx, cancel := context.WithTimeout(context.WithValue(ctx, inDryRun{}, true), dryRunWait)
+		defer cancel()
+		api.AsError(err).Withdraw(func(c api.Command) bool { return b.refuses(ctx, c) })
+	}
+	return b.qualifyNotFound(err)
+}
+
+// refuses is false if the dry run has no answer in time. Its caller has no name, so a denial says nothing either.
+func (b *Backend) refuses(ctx context.Context, c api.Command) bool {
+	_, err := c.DryRun().Run(ctx, b)
+	return err != nil && api.AsError(err).Code != api.CodeTimeout && api.AsError(err).Code != api.CodeDenied
+}
