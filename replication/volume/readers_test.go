@@ -48,11 +48,18 @@ func TestWhoReadsBesideADirectWriterGetsWhatWasWrittenLast(t *testing.T) {
 }
 
 // Who follows a log reads lines and never the zeros of a page that was not full when it was read.
+//
+// With a cached reader and a direct writer, the kernel can return zeros for bytes that are appended during the read (see pages).
+// That reader does what the manual says: it uses only the bytes within the size that it saw before the read.
 func TestWhoFollowsAGrowingFileReadsOnlyWhatWasAppended(t *testing.T) {
 	m := mount(t, accept(), volume.Active)
 	for _, access := range []string{"wronly", "rdwr"} {
 		for _, first := range []string{"reader", "writer", "each line"} {
-			t.Run(access+", "+first+" first", func(t *testing.T) { run(t, "follow", m.dir, access, first) })
+			limit := "size"
+			if m.CachedWriters() && access == "rdwr" || !m.CachedWriters() && first == "writer" {
+				limit = "none"
+			}
+			t.Run(access+", "+first+" first", func(t *testing.T) { run(t, "follow", m.dir, access, first, limit) })
 		}
 	}
 }
@@ -79,6 +86,29 @@ func TestTheKernelHasTheNewSizeBeforeAnAttributeReplyReportsIt(t *testing.T) {
 	release()
 	if err := finishes(t, "the follower", follower); err != nil || out.String() != "one\ntwo\n" {
 		t.Errorf("the follower read %q: %v", out, err)
+	}
+}
+
+func TestTheNewSizeIsNotReportedWhileAnOldPageIsCached(t *testing.T) {
+	m := mount(t, accept(), volume.Active)
+	sh(t, m.dir, "echo one >$D/f")
+	eventually(t, "nothing is open", func() bool { return m.Handles() == 0 })
+	var dropping atomic.Bool
+	resume := make(chan struct{})
+	release := sync.OnceFunc(func() { close(resume) })
+	defer release()
+	m.BeforeNotify(func() { dropping.Store(true); <-resume })
+	follower := exec.Command("sh", "-ec", `exec <"$0"; cat; echo two >>"$0"`, m.dir+"/f")
+	if err := follower.Start(); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the append is applied", dropping.Load)
+	if got := sh(t, m.dir, "stat --cached=never -c %s $D/f"); got != "4\n" {
+		t.Errorf("the size is %q, want 4", got)
+	}
+	release()
+	if err := finishes(t, "the follower", follower); err != nil {
+		t.Error(err)
 	}
 }
 
@@ -147,7 +177,7 @@ func init() {
 		return writeNumbers(w, rnd, look, fmt.Sprintf("seed %d", seed))
 	}
 
-	// follow wronly|rdwr reader|writer|"each line": one appends lines, another reads behind it.
+	// follow wronly|rdwr reader|writer|"each line" size|none: one appends lines, another reads behind it.
 	clients["follow"] = func(dir string, a []string) error {
 		path := filepath.Join(dir, a[0]+a[1])
 		flags := os.O_APPEND | os.O_WRONLY
@@ -165,7 +195,7 @@ func init() {
 			if openReader(); err != nil {
 				return err
 			}
-			r.Read(make([]byte, 16))
+			r.ReadAt(make([]byte, 16), 0)
 		}
 		if w, err = os.OpenFile(path, flags, 0); err != nil {
 			return err
@@ -194,7 +224,19 @@ func init() {
 		})
 		buf, bad, at := make([]byte, 1<<16), 0, 0
 		for !stop.Load() {
-			n, _ := r.Read(buf)
+			usable := len(buf)
+			if a[2] == "size" {
+				st, err := r.Stat()
+				if err != nil {
+					return err
+				}
+				usable = int(st.Size()) - at
+			}
+			n, err := syscall.Pread(int(r.Fd()), buf, int64(at))
+			if err != nil {
+				return err
+			}
+			n = min(n, usable)
 			if i := bytes.IndexByte(buf[:n], 0); i >= 0 {
 				if bad++; bad == 1 {
 					fmt.Fprintf(os.Stderr, "NUL at %d of what ends at %d\n", at+i, at+n)
