@@ -73,6 +73,8 @@ type Report struct {
 	Replica cluster.ReplicaState `pb:"12"`
 
 	WasReady bool `pb:"13"` // see plan.Report; never set together with Ready, so it needs no further space
+
+	CheckFailed bool `pb:"14"` // see plan.Report; never set together with Ready or WasReady
 }
 
 // Renew asks voters to extend the sender's leases. Sent is by the sender's clock and comes back in the Ack.
@@ -392,6 +394,8 @@ type Health struct {
 
 	FenceDoubt bool // this node cannot be sure to fence it
 	Standby    bool // Ready is about a standby, and says nothing of a tenure that has just begun
+
+	CheckFailed bool // see plan.Report
 }
 
 // Order is an operator's order to move a service that this member holds.

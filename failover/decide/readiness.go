@@ -26,7 +26,8 @@ func (c *Core) noteReadiness(v *service, s *state.Service, from cluster.MemberNo
 	if k.from != from && c.missedHeartbeats(k.from) {
 		*k = readiness{}
 	}
-	k.Note(spec, plan.Report{Epoch: r.Epoch, Ready: r.Ready, Unhealthy: r.Unhealthy}, v.report, c.now.Sub(k.at))
+	byCheck := r.CheckFailed || !r.Ready && c.untracked().Has(from) // an older version does not report the cause
+	k.Note(spec, plan.Report{Epoch: r.Epoch, Ready: r.Ready, Unhealthy: r.Unhealthy, CheckFailed: byCheck}, v.report, c.now.Sub(k.at))
 	k.from, k.at = from, c.now
 }
 

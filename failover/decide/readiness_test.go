@@ -8,8 +8,9 @@ import (
 
 func TestAStandbyWasReadyOnlyIfTheActiveNodeHasNotServedSince(t *testing.T) {
 	active := func(k *bench, ready bool) {
-		k.hear(a, &Beat{Inc: 1, Reports: []Report{{Service: 1, Epoch: 1, Serving: true, Ready: ready}}})
+		k.hear(a, &Beat{Inc: 1, Reports: []Report{{Service: 1, Epoch: 1, Serving: true, Ready: ready, CheckFailed: !ready}}})
 	}
+	crash := func(k *bench) { k.hear(a, &Beat{Inc: 1, Reports: []Report{{Service: 1, Epoch: 1, Serving: true}}}) }
 	for name, c := range map[string]struct {
 		then func(*bench)
 		want bool
@@ -21,6 +22,9 @@ func TestAStandbyWasReadyOnlyIfTheActiveNodeHasNotServedSince(t *testing.T) {
 		"it has missed an epoch":         {func(k *bench) { k.grant(1, a, a, b, w); k.grant(2, a, a, b, w) }, false},
 		"it serves with a failed check":  {func(k *bench) { k.now += 3_600_000 * ms; active(k, false) }, false},
 		"its check fails a little later": {func(k *bench) { k.now += 500 * ms; active(k, true); active(k, false) }, true},
+		"its program has crashed":        {crash, true},
+		"it crashes a little later":      {func(k *bench) { active(k, true); crash(k) }, false},
+		"an older version fails later":   {func(k *bench) { k.c.st.Member(a).Level--; active(k, true); crash(k) }, true},
 		"only the witness reaches it": {func(k *bench) {
 			k.now += 1000 * ms
 			k.hear(w, &Beat{Inc: 1, Heard: []Heard{{No: a}}})
@@ -30,6 +34,7 @@ func TestAStandbyWasReadyOnlyIfTheActiveNodeHasNotServedSince(t *testing.T) {
 		k.c.spec(k.c.svcs[0]).Checks = []cluster.CheckSpec{{From: []string{"standby"}}}
 		k.c.spec(k.c.svcs[0]).Processes = []cluster.ProcessSpec{{Standby: "hot"}}
 		k.grant(0, a)
+		k.c.st.Member(a).Level = cluster.LevelEvidence
 		k.step(Health{Service: 1, Ready: true})
 		active(k, true)
 		k.step(Health{Service: 1, Unhealthy: true})

@@ -46,6 +46,8 @@ type Report struct {
 	FenceDoubt bool // it cannot be sure to fence the service
 	Replica    cluster.ReplicaState
 	OpenError  string // why the replica cannot be opened; heartbeats do not carry it
+
+	CheckFailed bool // the active node is not ready because of a check, and not because a process has exited or was stopped
 }
 
 // Service is everything that is known of one service.

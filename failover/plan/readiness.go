@@ -28,6 +28,9 @@ func (r *Readiness) Note(spec *cluster.ServiceSpec, active, own Report, elapsed 
 	case active.Epoch != r.epoch && r.overtaken: // the previous active node never reported a failure
 		*r = Readiness{}
 		return
+	case r.overtaken && !active.healthy() && !active.CheckFailed: // only a check reports a failure late, so the standby failed first
+		*r = Readiness{}
+		return
 	case active.Epoch != r.epoch:
 		elapsed = 0
 	}

@@ -93,6 +93,7 @@ func (s *Runner) judgeChecks(news string) {
 	}
 	switch {
 	case ready && active:
+		s.condemned.Store(false)
 		s.noteReady(news)
 		s.noteUpEverywhere()
 		s.noteWell()
@@ -100,6 +101,7 @@ func (s *Runner) judgeChecks(news string) {
 	case ready:
 		s.noteWell()
 	case failed && judging && active && !ill && !s.halted.Load():
+		s.condemned.Store(true)
 		s.condemn(why, s.onFailureOf(all))
 	}
 }

@@ -181,6 +181,7 @@ func (s *Runner) TellHealth() {
 	h.FenceDoubt = !s.RunsEverywhere() && len(s.Needs.Doubts()) > 0
 	h.Ready = s.health.up && !h.Unhealthy && !s.isRestarting() && !s.cycling.Load() && (!active || s.readyAt != 0) && (active || !s.Needs.awaitsChecks())
 	h.Ready = h.Ready && !(active && s.health.unchecked && len(s.Spec().Checks) > 0)
+	h.CheckFailed = active && !h.Ready && s.condemned.Load()
 	s.mu.Unlock()
 	s.w.Step(h)
 }

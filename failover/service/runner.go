@@ -86,6 +86,8 @@ type Runner struct {
 	mu      sync.Mutex // of what follows
 	condition
 	timeline
+
+	condemned atomic.Bool // a check has failed on the active node, and the service has not been ready since
 }
 
 // wishes is what the spec and the operators want of the service. The node writes it, and the runner when it has exchanged the processes.

@@ -90,11 +90,25 @@ func TestACheckThatFailsWithTheActiveNodeDoesNotBlockTheFailover(t *testing.T) {
 	}
 }
 
+func TestACrashSoonAfterTheStandbyFellBehindDoesNotPromoteIt(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		nodes, broken := startSelfReplicating(w, `check "port" { exec = ["/bin/true"] }`, "on_failure { restarts = 0 }")
+		broken.Store(true)
+		w.Until("the forecast is a manual failover", func() bool { return nodes[1].Service("db").Outlook == api.OutlookManual })
+		time.Sleep(500 * time.Millisecond) // failures between two heartbeats count as simultaneous
+		nodes[0].Break("db")
+		if time.Sleep(8 * time.Second); w.RunsOn("db") == "b" {
+			w.Error("the stale standby was promoted")
+		}
+	})
+}
+
 func TestAHungPrimaryCanBeFailedOver(t *testing.T) {
 	for _, c := range []struct {
-		then  string
-		stale bool
-	}{{"failover", false}, {"failover", true}, {"ignore", true}} {
+		then     string
+		stale    bool
+		restarts int
+	}{{"failover", false, 0}, {"failover", false, 1}, {"failover", true, 0}, {"ignore", true, 0}} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
 			bubble.Run(t, func(w *bubble.World) {
 				var hung atomic.Bool
@@ -104,7 +118,7 @@ func TestAHungPrimaryCanBeFailedOver(t *testing.T) {
 					}
 					return 0, ""
 				})
-				nodes, broken := startSelfReplicating(w, `check "port" { exec = ["/bin/true", "answers"] }`, fmt.Sprintf("on_failure {\nrestarts = 0\nthen = %q\n}", c.then))
+				nodes, broken := startSelfReplicating(w, `check "port" { exec = ["/bin/true", "answers"] }`, fmt.Sprintf("on_failure {\nrestarts = %d\nthen = %q\n}", c.restarts, c.then))
 				b := nodes[1]
 				if broken.Store(true); c.stale {
 					time.Sleep(10 * time.Second)

@@ -33,10 +33,10 @@ type staleWorld struct {
 }
 
 func (w staleWorld) successors(emit func(string, staleWorld)) {
-	beat := func(event string, active, standby bool) {
+	beat := func(event string, active, standby, exited bool) {
 		n := w
-		n.record.Note(staleSpec, plan.Report{Epoch: w.epoch, Ready: active, Unhealthy: !active}, plan.Report{Ready: standby}, time.Second)
-		n.heard, n.unexplained, n.unbounded = true, active, w.unbounded || !w.heard && w.unexplained
+		n.record.Note(staleSpec, plan.Report{Epoch: w.epoch, Ready: active, Unhealthy: !active, CheckFailed: !active && !exited}, plan.Report{Ready: standby}, time.Second)
+		n.heard, n.unexplained, n.unbounded = true, active, w.unbounded || (!w.heard || exited) && w.unexplained
 		if standby {
 			n = staleWorld{record: n.record, epoch: w.epoch, heard: true}
 		} else if w.heard {
@@ -48,10 +48,11 @@ func (w staleWorld) successors(emit func(string, staleWorld)) {
 			emit(event, n)
 		}
 	}
-	beat("both are ready", true, true)
-	beat("the active node's check fails", false, true)
-	beat("the standby's check fails", true, false)
-	beat("both checks fail", false, false)
+	beat("both are ready", true, true, false)
+	beat("the active node's check fails", false, true, false)
+	beat("the standby's check fails", true, false, false)
+	beat("both checks fail", false, false, false)
+	beat("the program exits, and the standby's check fails", false, false, true)
 	if n := w; w.epoch < 4 {
 		n.epoch, n.heard, n.unbounded = w.epoch+1, false, w.unbounded || !w.heard
 		emit("another node takes over", n)
