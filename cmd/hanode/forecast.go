@@ -31,12 +31,14 @@ func untilMoved(move request, service string) request {
 	return move
 }
 
-// drainForecasts asks the daemon for the expected outages of the services that are active on a node.
-func drainForecasts(ctx context.Context, b api.Backend, node string) func(service string) api.Forecast {
+// drainForecasts asks the daemon for the expected outages of the services that are active on a node, and for the risk of moving them.
+func drainForecasts(ctx context.Context, b api.Backend, node string) (_ func(service string) api.Forecast, risk api.Risk) {
 	out, err := api.OpDrain.Call(ctx, b, api.MemberRequest{Order: api.Order{Plan: true}, Name: node, AllowDown: true}, func(api.Step) {})
 	why := "the daemon on this node is too old to measure it"
 	if err != nil {
 		why = "the daemon gave no forecast: " + api.AsError(err).What
+	} else if out.Plan != nil {
+		risk = out.Plan.Risk
 	}
 	return func(service string) api.Forecast {
 		if err == nil && out.Plan != nil {
@@ -47,5 +49,5 @@ func drainForecasts(ctx context.Context, b api.Backend, node string) func(servic
 			}
 		}
 		return api.Forecast{Service: service, Basis: api.ForecastUnknown, OutageMs: api.NotKnown, Text: "unknown, because " + why}
-	}
+	}, risk
 }

@@ -275,14 +275,16 @@ func machineOf(words []string, m api.Member) (string, error) {
 }
 
 func (r *rollout) planned(ctx context.Context, st *api.Status) *api.Plan {
-	// look has refused the upgrade unless unready finds nothing, and each step asks unready again.
-	p := &api.Plan{Order: "upgrade to " + r.version, Risk: api.Risk{Text: "Every running service has a standby that can take over, and this is checked again before each restart."}}
+	p := &api.Plan{Order: "upgrade to " + r.version, Risk: api.NoReplicaAffected} // until a step moves a service
 	for _, m := range r.steps {
 		var forecast func(string) api.Forecast
 		for _, s := range st.Services {
 			if s.Active == m.name && s.Run != "everywhere" {
 				if forecast == nil {
-					forecast = drainForecasts(ctx, r.b, m.name)
+					var risk api.Risk
+					if forecast, risk = drainForecasts(ctx, r.b, m.name); !risk.None() {
+						p.Risk = risk
+					}
 				}
 				p.Steps = append(p.Steps, api.Step{Text: "move " + s.Name + " to " + s.Standby, Who: api.List[string]{m.name, s.Standby}})
 				p.AddForecast(forecast(s.Name))

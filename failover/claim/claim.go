@@ -1,4 +1,5 @@
-// Package claim builds the reassurances that hanode gives: that a service is protected, and that a promotion loses no data.
+// Package claim builds the reassurances that hanode gives: that a service is protected, that a command or a promotion loses no data,
+// and that no client relies on the writes in a divergent set.
 //
 // The zero value of each claim is unknown, and its fields are private. A good value therefore comes only from a function of this package,
 // which takes the evidence by name. Evidence that the caller omits counts against the claim. The package is pure.
@@ -17,3 +18,5 @@ func Observed(holds bool, age time.Duration) Fact { return Fact{true, holds, age
 
 // Current returns a fact that this member has just computed from its own state.
 func Current(holds bool) Fact { return Observed(holds, 0) }
+
+func (f Fact) proven() bool { return f == Current(true) }

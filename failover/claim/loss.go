@@ -13,6 +13,8 @@ type Loss struct {
 	text   string
 }
 
+const noLoss = "no acknowledged writes"
+
 type extent int
 
 const (
@@ -63,7 +65,7 @@ type Promotion struct {
 // Loss counts a write that the mode does not protect as kept only with evidence of a flush (S3).
 func (p Promotion) Loss() Loss {
 	const unsynced = "possibly writes that were not fsynced"
-	none, s := Loss{noWrites, "no acknowledged writes"}, p.Spec
+	none, s := Loss{noWrites, noLoss}, p.Spec
 	hasMode := func(mode string) bool {
 		return slices.ContainsFunc(s.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == mode })
 	}
@@ -108,6 +110,15 @@ func (p Promotion) Loss() Loss {
 		text += ", and " + files.text
 	}
 	return Loss{text: text}
+}
+
+// RecordedLoss checks the loss that a decision has recorded against the service's spec, which is nil if the service is gone.
+// A leader with an older version denies any loss even if hanode does not hold the data, and a site move judges only the volumes.
+func RecordedLoss(text string, s *cluster.ServiceSpec) string {
+	if s != nil && !storesData(s) && slices.Contains([]string{noLoss, "nothing acknowledged", Nothing}, text) {
+		return Promotion{Spec: s, InSync: true}.Loss().String()
+	}
+	return text
 }
 
 // OwnReplication is the reason why nothing is known about the data of a service for which ReplicatesItself is true.

@@ -3,6 +3,8 @@ package api
 import (
 	"cmp"
 	"time"
+
+	"github.com/hanode/hanode/failover/claim"
 )
 
 // Decision is one entry of the log that changed who serves, with what was known when it was taken.
@@ -137,7 +139,7 @@ type Plan struct {
 
 // Verdicts of a Risk.
 const (
-	RiskNothing = "nothing"
+	RiskNothing = claim.Nothing
 	RiskLost    = "lost"
 	RiskUnknown = "unknown"
 )
@@ -155,10 +157,21 @@ type Risk struct {
 
 // NoReplicaAffected is the risk of a command that does not change, remove or promote any replica.
 // Every other command gets its risk from the state of the replicas.
-var NoReplicaAffected = Risk{Text: RiskNothing}
+var NoReplicaAffected = RiskOf(claim.Command{LeavesReplicas: claim.Current(true)}.Risk())
+
+// RiskOf converts a claim. It is the only source of a Risk for which None is true.
+func RiskOf(c claim.Risk) Risk {
+	r := Risk{Unknown: !c.None(), Text: c.String()}
+	if r.Text != RiskNothing {
+		r.Verdict = c.Verdict()
+	}
+	return r
+}
 
 // None reports whether the risk was assessed, and nothing is at risk.
-func (r Risk) None() bool { return r != Risk{} && r.Bytes == 0 && r.Operations == 0 && !r.Unknown }
+func (r Risk) None() bool {
+	return cmp.Or(r.Verdict, r.Text) == RiskNothing && r.Bytes == 0 && r.Operations == 0 && !r.Unknown
+}
 
 // Classes of a change of the spec: when it takes effect.
 const (

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/hanode/hanode/failover/claim"
 )
 
 // Protection of a service, and of the cluster: the worst of its services.
@@ -287,6 +289,17 @@ type SetAside struct {
 	Acknowledged bool   `json:"acknowledged"`           // some may have been: a volume is not in mode sync, or no lossless failover is on record
 	NeverSynced  bool   `json:"never_synced,omitempty"` // they may have been acknowledged, but no fsync had completed for them
 	Do           string `json:"do"`                     // the command that shows it; "" when there is none
+
+	Label string `json:"label,omitempty"` // the two flags in words; older versions omit it, and their flags are not reliable
+}
+
+// Claim returns what is proven about the writes in the set.
+func (s SetAside) Claim() claim.Label { return claim.ReportedLabel(s.Label) }
+
+// Labeled returns the set with a label and the flags that match it.
+func (s SetAside) Labeled(l claim.Label) SetAside {
+	s.Label, s.Acknowledged, s.NeverSynced = l.String(), l.MayBeAcknowledged(), l.MayBeAcknowledged() && !l.MayBeSynced()
+	return s
 }
 
 // Region is a named piece of application memory.

@@ -134,7 +134,7 @@ func (c Call) siteMove() api.SiteMoveRequest {
 // The result is never the zero Risk, with which the daemon accepts any loss.
 func (c Call) risk() (r api.Risk) {
 	if err := json.Unmarshal([]byte(c.Get("risk")), &r); err != nil || r == (api.Risk{}) {
-		return api.Risk{Text: api.RiskNothing}
+		return api.NoReplicaAffected
 	}
 	return r
 }

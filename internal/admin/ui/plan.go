@@ -77,15 +77,12 @@ func RiskText(r api.Risk) string {
 	if r.Verdict != "" {
 		return clean(r.Text) + "."
 	}
-	if r.None() && r.Text == api.RiskNothing {
-		return "nothing"
-	}
 	if r.None() {
-		return "nothing. " + clean(r.Text)
+		return r.Text
 	}
 	t := fmt.Sprintf("%s in %s", human.Bytes(r.Bytes), count(r.Operations, "acknowledged operation"))
 	switch {
-	case r.Unknown && r.Bytes == 0 && r.Operations == 0:
+	case r.Bytes == 0 && r.Operations == 0:
 		t = "an unknown number of acknowledged writes"
 	case r.Unknown:
 		t += ", and possibly more"

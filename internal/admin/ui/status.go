@@ -393,10 +393,8 @@ func volumes(w io.Writer, v *api.Service, o Options) {
 			head = label("")
 		}
 		for i, a := range vol.SetAside {
-			what := "never acknowledged"
-			if a.NeverSynced {
-				what = "never fsynced"
-			} else if a.Acknowledged {
+			what := a.Claim().String()
+			if a.Claim().MayBeSynced() {
 				what = "some possibly ACKNOWLEDGED (saved, not lost)"
 			}
 			wrap(w, o, head, fmt.Sprintf("divergent writes on %s: %s, %s", a.Member, count(a.Operations, "operation"), what))

@@ -97,7 +97,7 @@ func failover(s *api.Status) {
 	db := resync(s)
 	db.LastMove = &api.LastMove{Decision: "D-231", Kind: "failover", From: "a", To: "b", At: ago(41 * time.Second), OutageMs: ms(268 * time.Millisecond),
 		ReadyMs: ms(4100 * time.Millisecond), ReadyBy: "postgres", Reason: "a stopped answering on all links"}
-	db.Volumes[0].SetAside = []api.SetAside{{Member: "a", Operations: 3, Bytes: 4096}}
+	db.Volumes[0].SetAside = []api.SetAside{{Member: "a", Operations: 3, Bytes: 4096, Label: "never acknowledged"}}
 	s.Alarms = []api.Alarm{
 		{Code: "failed-over", Severity: "warn", Object: "db", Since: ago(40 * time.Second), Text: "db failed over automatically from a to b",
 			Remedy: "review hanode explain D-231, then run hanode alarm ack failed-over", Decision: "D-231"},

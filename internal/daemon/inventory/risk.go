@@ -5,17 +5,19 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/replication/loss"
 )
 
 // RiskOf turns the rule's answers, one for each affected service, into the "At risk" of a plan.
 func RiskOf(answers ...loss.Answer) api.Risk {
-	risk := api.Risk{Verdict: api.RiskNothing}
-	var safe, unsafe []string
+	var risk api.Risk
+	var evidence []claim.Replicas
+	var unsafe []string
 	for _, a := range answers {
+		evidence = append(evidence, claim.Replicas{Covered: claim.Current(a.Safe()), Proof: a.WhySafe})
 		if a.Safe() {
-			safe = append(safe, a.WhySafe)
 			continue
 		}
 		unsafe = append(unsafe, a.Sentence)
@@ -25,17 +27,10 @@ func RiskOf(answers ...loss.Answer) api.Risk {
 			risk.Verdict = a.Verdict.String()
 		}
 	}
-	const mostListed = 3
-	switch {
-	case len(unsafe) > 0:
-		risk.Text = strings.Join(unsafe, ". Also ")
-	case len(safe) == 0:
-		risk.Text = "nothing, because no replica is affected"
-	case len(safe) > mostListed:
-		risk.Text = fmt.Sprintf("nothing, because the replicas of all %d services were checked", len(safe))
-	default:
-		risk.Text = "nothing, because " + strings.Join(safe, "; ")
+	if c := claim.Examined(evidence); c.None() {
+		return api.RiskOf(c)
 	}
+	risk.Text = strings.Join(unsafe, ". Also ")
 	return risk
 }
 

@@ -60,7 +60,7 @@ func (m *SiteMove) groupHeirs(all survey.Views, asked time.Time, within time.Dur
 		switch k := copies[i]; {
 		case s.Active != "" && k.State == "follows" && !hasBacklog(k),
 			s.Active != "" && m.r.Plan && (k.State == "follows" || k.State == "behind"):
-			heirs[i] = &Heir{SiteCopy: k, Live: true, Risk: survey.NoLoss}
+			heirs[i] = liveHeir(k)
 		case !unfed(s):
 			err := m.refuse(fmt.Sprintf("the replica of %s on %s has not caught up", s.Name, k.Node), tryWhenIdle)
 			return nil, commit.Passing(err, "the replica of "+s.Name+" to catch up", within)

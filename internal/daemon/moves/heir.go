@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
@@ -24,6 +25,11 @@ type Heir struct {
 	Live     bool     // the service is running, and the replica gets its last writes after the stop
 	Risk     api.Risk // what the volumes may lose
 	Warnings []string
+}
+
+// liveHeir is a replica that follows a running service. Its risk is a forecast, which the move replaces after the stop.
+func liveHeir(k *api.SiteCopy) *Heir {
+	return &Heir{SiteCopy: k, Live: true, Risk: api.RiskOf(claim.Target{AwaitsLastWrite: claim.Current(true)}.Risk())}
 }
 
 func (h *Heir) handed() handed { return handed{last: survey.PositionOf(h.SiteCopy), risk: h.Risk} }
@@ -56,7 +62,7 @@ func (m *SiteMove) chooseHeir(ctx context.Context) (*Heir, error) {
 		case k != nil && k.Node != s.SpareNodes[0] && all[s.SpareNodes[0]] != nil && m.since(began) < commit.PassesWithin/2:
 			return nil, commit.Passing(errors.New(whyNot), "the preferred node "+s.SpareNodes[0], math.MaxInt64)
 		case k != nil:
-			return &Heir{SiteCopy: k, Live: true, Risk: survey.NoLoss}, nil
+			return liveHeir(k), nil
 		case len(all.NodesAt(s.Peer)) == 0:
 			return nil, commit.Passing(m.refuse(s.Peer+" is unreachable", seeStatus), s.Peer, within)
 		}

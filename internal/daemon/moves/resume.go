@@ -8,6 +8,7 @@ import (
 
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
+	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
@@ -64,7 +65,7 @@ func (m *SiteMover) takeReleased(ctx context.Context, all survey.Views, u survey
 	var parts []tickets.Part
 	for i, s := range u {
 		word := s.Ticket.Word()
-		d := &state.Decision{Kind: "site-switchover", Service: s.Name, From: s.Peer, To: own, OrderedBy: byPolicy, Outcome: "done", Lost: survey.NoLoss.Text}
+		d := &state.Decision{Kind: "site-switchover", Service: s.Name, From: s.Peer, To: own, OrderedBy: byPolicy, Outcome: "done"}
 		switch {
 		case returns:
 			d.Sentence = fmt.Sprintf("%s took %s back because no node at %s could complete the switchover", own, s.Name, s.Peer)
@@ -74,11 +75,14 @@ func (m *SiteMover) takeReleased(ctx context.Context, all survey.Views, u survey
 			d.Sentence = fmt.Sprintf("%s took over %s because %s had started a switchover to %s, but the final step of that command did not arrive", own, s.Name, s.Peer, word.Heir)
 		}
 		last, lossless := all.ReleasedAt(s.Name, s.Term)
-		if k := all.CopyOf(nodes[i], s.Name, nodes[i]); lossless && k != nil && survey.PositionOf(k) == last {
+		k := all.CopyOf(nodes[i], s.Name, nodes[i])
+		complete := lossless && k != nil && survey.PositionOf(k) == last
+		risk := claim.Target{HasLastWrite: claim.Current(complete), NoVolumes: claim.Current(!survey.HasVolumes(s))}.Risk()
+		if d.Lost = risk.String(); complete {
 			d.NoteRelease(s.Term, last)
-		} else if survey.HasVolumes(s) {
+		} else if !risk.None() {
 			d.Lost = fmt.Sprintf("unknown, because %s has not confirmed that %s has the last write (see hanode explain %s there)", s.Peer, nodes[i], s.Name)
-			d.Values = survey.PossibleLossValue(api.Risk{AgeMs: api.NotKnown})
+			d.Values = survey.PossibleLossValue(api.RiskOf(risk))
 		}
 		parts = append(parts, tickets.Part{Order: tickets.Order{Service: s.Name, Who: byPolicy, Decision: d}, Node: nodes[i], Basis: tickets.Basis{Released: &word}})
 	}

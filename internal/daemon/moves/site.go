@@ -10,6 +10,7 @@ import (
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
+	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/daemon/commit"
@@ -184,7 +185,7 @@ func (m *SiteMove) bringNear(ctx context.Context, heir *Heir) (completion, error
 		if _, after := m.lockNow(); err == nil && !after.VacatedBy(self, &before) {
 			return m.compareAgain(ctx, heir.Node) // another tenure may have followed the one that was handed over
 		}
-		return handed{last: last, risk: survey.NoLoss}, err
+		return handed{last: last, risk: api.RiskOf(claim.Target{HasLastWrite: claim.Current(err == nil)}.Risk())}, err
 	}, nil
 }
 
@@ -306,7 +307,7 @@ func (m *SiteMove) released(word ticket.Word, d state.Decision, began time.Time)
 // takeBack cancels a move that has failed before its release, and returns the error for the operator.
 func (m *SiteMove) takeBack(ctx context.Context, given *tickets.Move, began time.Time, cause error) error {
 	s, o, d := m.s, m.order(m.Unit[0]), m.stopped(m.Unit[0], began)
-	d.Outcome, d.Lost, o.Decision = "restored", "nothing", d
+	d.Outcome, d.Lost, o.Decision = "restored", api.NoReplicaAffected.Text, d
 	d.Sentence = fmt.Sprintf("%s stays at %s, because the move that %s requested to %s failed: %v",
 		survey.Subject(s), s.Holder, m.r.Who, s.Peer, cause)
 	switch back := m.tickets.TakeBack(ctx, given, o); {

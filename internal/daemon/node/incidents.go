@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/notify"
 	"github.com/hanode/hanode/internal/api"
@@ -34,6 +35,9 @@ func (n *Node) noteDecision(cmd *state.Command, o state.Outcome) {
 			zero = zero.Add(-time.Duration(d.Steps[len(d.Steps)-1].Us) * time.Microsecond)
 		}
 		m := incident.Move{Service: d.Service, From: d.From, To: d.To, Reason: reasonOf(d), Decision: api.DecisionID(o.Decision), Zero: zero, Sentence: d.Sentence, Lost: d.Lost}
+		if spec := n.m.StateNow().Compiled(); spec != nil {
+			m.Lost = claim.RecordedLoss(d.Lost, spec.Service(d.Service))
+		}
 		m.Shutdown = d.OrderedBy == "policy" && d.Reason == shutdownReason(d.From) && d.From != d.To
 		if m.Reason != incident.SiteLost {
 			m.Epoch = uint64(o.Epoch)

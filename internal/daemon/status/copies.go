@@ -7,6 +7,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/replication"
@@ -16,9 +17,10 @@ import (
 // setAside words what was set aside from this node's copy.
 func setAside(d *Data, sets []server.Aside) (out api.List[api.SetAside]) {
 	for _, x := range sets {
+		proof := claim.DivergentSet{SuccessorHadAcknowledged: claim.Current(x.Excludes == replication.AllAcknowledged),
+			SuccessorHadSynced: claim.Current(x.Excludes == replication.AllSynced)}
 		out = append(out, api.SetAside{Member: d.Self, Set: x.Set, Epoch: uint64(x.To.Epoch), Operations: x.Operations, Bytes: x.Bytes,
-			Acknowledged: x.Excludes != replication.AllAcknowledged, NeverSynced: x.Excludes == replication.AllSynced,
-			Do: "hanode volume divergent list " + d.Spec.Name + "/" + d.Spec.Volumes[0].Name})
+			Do: "hanode volume divergent list " + d.Spec.Name + "/" + d.Spec.Volumes[0].Name}.Labeled(proof.Label()))
 	}
 	return out
 }
@@ -221,7 +223,9 @@ func otherVolumes(st *api.Status, others map[string]*api.Status) {
 		aside := map[string]api.List[api.SetAside]{}
 		gather := func(vs []api.Volume) {
 			for _, v := range vs {
-				aside[v.Name] = append(aside[v.Name], v.SetAside...)
+				for _, set := range v.SetAside {
+					aside[v.Name] = append(aside[v.Name], set.Labeled(set.Claim()))
+				}
 			}
 		}
 		gather(s.Volumes)

@@ -12,6 +12,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
@@ -221,6 +222,9 @@ func countsFrom(d *state.Decision) string {
 func (b *Reporter) decision(s *state.State, d *state.Decision) *api.Decision {
 	out := &api.Decision{ID: api.DecisionID(d.ID), At: api.Stamp(d.At), Service: d.Service, Kind: d.Kind, From: d.From, To: d.To, EpochFrom: uint64(d.EpochFrom), EpochTo: uint64(d.EpochTo),
 		OrderedBy: d.OrderedBy, Reason: d.Reason, Sentence: d.Sentence, Lost: d.Lost, Log: d.Index, LeaseMs: api.Ms(d.Lease())}
+	if spec := s.Compiled(); spec != nil {
+		out.Lost = claim.RecordedLoss(d.Lost, spec.Service(d.Service))
+	}
 	if ms, err := strconv.ParseInt(d.Values["possible_loss_ms"], 10, 64); err == nil {
 		out.PossibleLossMs = api.MillisOr(ms)
 	}
@@ -270,22 +274,20 @@ func tellAside(s *state.State, d *api.Decision, st *api.Status) {
 	if sv == nil {
 		return
 	}
-	n, acked, synced := map[string]int64{}, false, false
+	var n int64
+	var node string
+	var label claim.Label
 	for _, v := range sv.Volumes {
 		for _, x := range v.SetAside {
 			if m := leftBehind(s, d.Service, x.Member, cluster.Epoch(x.Epoch)); m != nil && api.DecisionID(m.ID) == d.ID {
-				n[x.Member] += x.Operations
-				acked, synced = acked || x.Acknowledged, synced || x.Acknowledged && !x.NeverSynced
+				if n == 0 {
+					label = x.Claim()
+				}
+				node, n, label = x.Member, n+x.Operations, label.And(x.Claim())
 			}
 		}
 	}
-	for _, name := range sv.Nodes {
-		if n[name] > 0 {
-			what := map[bool]string{false: "never acknowledged", true: "some possibly acknowledged"}[acked]
-			if acked && !synced {
-				what = "never fsynced"
-			}
-			d.SetAside = strings.TrimPrefix(fmt.Sprintf("%s; on %s: %s, %s", d.SetAside, name, api.Counted(n[name], "operation"), what), "; ")
-		}
+	if n > 0 {
+		d.SetAside = fmt.Sprintf("on %s: %s, %s", node, api.Counted(n, "operation"), label)
 	}
 }

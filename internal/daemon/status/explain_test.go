@@ -64,7 +64,7 @@ func TestADecisionTellsWhatWasSetAsideAfterIt(t *testing.T) {
 		{ID: 3, Service: "db", Kind: "failover", From: "a", To: "b", EpochFrom: 2, EpochTo: 3}, // the epoch was raised meanwhile
 		{ID: 4, Service: "db", Kind: "switchover", From: "b", To: "a", EpochFrom: 3, EpochTo: 4},
 	}}
-	st := &api.Status{Services: []api.Service{{Name: "db", Nodes: []string{"a", "b"}, Volumes: []api.Volume{{Name: "data", SetAside: []api.SetAside{{Member: "a", Epoch: 1, Operations: 3}}}}}}}
+	st := &api.Status{Services: []api.Service{{Name: "db", Nodes: []string{"a", "b"}, Volumes: []api.Volume{{Name: "data", SetAside: []api.SetAside{{Member: "a", Epoch: 1, Operations: 3, Label: "never acknowledged"}}}}}}}
 	for id, want := range map[string]string{"D-1": "", "D-2": "", "D-3": "on a: 3 operations, never acknowledged", "D-4": ""} {
 		d := &api.Decision{ID: id, Service: "db"}
 		if tellAside(s, d, st); d.SetAside != want {

@@ -81,7 +81,7 @@ func TestAFailedCheckIsNotExplainedByHeartbeats(t *testing.T) {
 	}{state.CauseGaveUp: {"after a detected the failure", 0}, state.CauseOther: {"after a last served", 1}} {
 		d := &state.Decision{Kind: "failover", From: "a", To: "b", OrderedBy: "policy", Policy: "profile normal: 3 missed heartbeats"}
 		d.NoteGrant(cause, time.Second)
-		if got := new(Reporter).decision(nil, d); got.Zero != want.zero || len(got.WhyNot) != want.answers {
+		if got := new(Reporter).decision(&state.State{}, d); got.Zero != want.zero || len(got.WhyNot) != want.answers {
 			t.Errorf("cause %s: %q, %+v", cause, got.Zero, got.WhyNot)
 		}
 	}

@@ -174,7 +174,7 @@ func TestReplicasOfAService(t *testing.T) {
 		standby(cluster.Copy{Member: 2, Connected: true, State: "resync"})(r)
 		r.answer(api.Status{Services: []api.Service{{Name: "db", Volumes: []api.Volume{{Name: "data", SetAside: []api.SetAside{{Set: "s2"}},
 			Copies: []api.Copy{{}, {Member: "b", State: "resync", TotalBytes: 8}}}}}}})
-	}, "{Member:b State:resync TotalBytes:8}", "SetAside:[{Set:s2}]")
+	}, "{Member:b State:resync TotalBytes:8}", "SetAside:[{Set:s2 Acknowledged:true Label:some possibly acknowledged}]")
 	behind := func(st server.Status) func(*rig) {
 		return func(r *rig) { r.Grant("db", "b"); r.SetInSync("db", "b"); own(r, st) }
 	}

@@ -6,13 +6,11 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/internal/daemon/tickets"
 )
-
-// NoLoss is the risk of a move that loses no data.
-var NoLoss = api.Risk{Text: "nothing"}
 
 // SiteClock is how the wall clock of a site differs from this node's.
 type SiteClock struct {
@@ -57,8 +55,12 @@ func PossibleLossValue(r api.Risk) map[string]string {
 	return map[string]string{"possible_loss_ms": fmt.Sprint(r.AgeMs.D().Milliseconds())}
 }
 
-// WithRegions adds the memory regions of a service to what its volumes may lose in a move between sites.
+// WithRegions adds the state that does not move between sites to what the volumes of a service may lose: its memory
+// regions, and any data that it replicates itself.
 func WithRegions(r api.Risk, s *cluster.ServiceSpec) api.Risk {
+	if r.None() && claim.ReplicatesItself(s) {
+		return api.RiskOf(claim.OwnData())
+	}
 	if len(s.Memories) > 0 {
 		r.Unknown, r.Text = true, tickets.LostWithRegions(r.Text)
 	}
@@ -67,7 +69,7 @@ func WithRegions(r api.Risk, s *cluster.ServiceSpec) api.Risk {
 
 // WorseRisk covers two risks.
 func WorseRisk(a, b api.Risk) api.Risk {
-	if LongerTime(a.AgeMs, b.AgeMs) == b.AgeMs && (a.None() || !b.None()) {
+	if a.None() || !b.None() && LongerTime(a.AgeMs, b.AgeMs) == b.AgeMs {
 		a, b = b, a
 	}
 	a.Bytes, a.Operations, a.Unknown = a.Bytes+b.Bytes, a.Operations+b.Operations, a.Unknown || b.Unknown
@@ -84,8 +86,8 @@ func LongerTime(a, b api.Millis) api.Millis {
 
 // LossOf is what the volumes may lose if a replica that gets no further writes is promoted.
 func (s Views) LossOf(sv *snapshot.Shared, k *api.SiteCopy, asked, now time.Time, source SiteClock) api.Risk {
-	if s.Complete(sv, k) {
-		return NoLoss
+	if c := (claim.Target{HasLastWrite: claim.Current(s.Complete(sv, k))}).Risk(); c.None() {
+		return api.RiskOf(c)
 	}
 	if k.NoVolumes {
 		return api.Risk{Unknown: true, Verdict: api.RiskUnknown, Text: tickets.LostWithoutVolumes(sv.Name, sv.Holder)}

@@ -120,7 +120,7 @@ func (u Unit) Loss(volumes []api.Risk) api.Risk {
 	if u[0].Group == "" {
 		return WithRegions(volumes[0], u[0].Spec)
 	}
-	sum, withData := NoLoss, 0
+	sum, withData := api.NoReplicaAffected, 0 // the sum of no members
 	var texts []string
 	for i, s := range u {
 		if r := WithRegions(volumes[i], s.Spec); !r.None() {

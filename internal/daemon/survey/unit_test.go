@@ -59,11 +59,16 @@ func TestTheLossOfAGroupCoversEachService(t *testing.T) {
 	u := Unit{db, web}
 	small, large := api.Risk{Bytes: 1, AgeMs: api.Ms(time.Second), Text: "little"},
 		api.Risk{Bytes: 2, AgeMs: api.Ms(time.Minute), Text: "much"}
-	expect(t, show(u.Loss([]api.Risk{NoLoss, NoLoss})), "{Text:nothing}")
-	expect(t, show(u.Loss([]api.Risk{NoLoss, small})), "Text:for web, little}")
+	expect(t, show(u.Loss([]api.Risk{api.NoReplicaAffected, api.NoReplicaAffected})), "{Text:nothing}")
+	expect(t, show(u.Loss([]api.Risk{api.NoReplicaAffected, small})), "Text:for web, little}")
 	expect(t, show(u.Loss([]api.Risk{small, large})), "Bytes:3 AgeMs:1m0s Text:for db, little; for web, much. Each service replicates separately")
 	small.AgeMs = api.NotKnown
 	expect(t, show(u.Loss([]api.Risk{small, large})), "AgeMs:-1ms")
 	web.Spec.Memories = make([]cluster.MemorySpec, 1)
-	expect(t, show(u.Loss([]api.Risk{NoLoss, NoLoss})), "Unknown:true Text:for web", "memory")
+	expect(t, show(u.Loss([]api.Risk{api.NoReplicaAffected, api.NoReplicaAffected})), "Unknown:true Text:for web", "memory")
+}
+
+func TestASiteMoveCannotVouchForDataThatTheServiceReplicates(t *testing.T) {
+	s := &cluster.ServiceSpec{Processes: []cluster.ProcessSpec{{Standby: "hot", Promote: []string{"promote"}}}}
+	expect(t, show(WithRegions(api.NoReplicaAffected, s)), "Unknown:true", "hanode does not replicate")
 }

@@ -117,7 +117,7 @@ func (r *Replicas) WhyUnfit(_ context.Context, _, node string) string {
 }
 
 func (r *Replicas) MoveRisk(_ context.Context, all ...inventory.Move) api.Risk {
-	return api.Risk{Text: fmt.Sprint("risk of ", all)}
+	return api.Risk{Verdict: api.RiskNothing, Text: fmt.Sprint("risk of ", all)}
 }
 
 func (r *Replicas) StopWarnings(_ context.Context, names ...string) []string {

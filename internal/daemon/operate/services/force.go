@@ -141,7 +141,7 @@ func forcePlan(r *api.ForceRequest, old string, logged api.Risk, inv loss.Invent
 		}
 	}
 	if n := len(notes) - 1; plan.Risk.None() && len(plan.VerifiedOff) > 0 { // the danger comes first, not the word "nothing"
-		plan.Risk.Verdict, notes = api.RiskNothing, []string{notes[n], "otherwise " + plan.Risk.Text}
+		plan.Risk.Verdict, notes = cmp.Or(plan.Risk.Verdict, plan.Risk.Text), []string{notes[n], "otherwise " + plan.Risk.Text}
 	}
 	plan.Risk.Text = cmp.Or(strings.Join(notes, "; "), plan.Risk.Text)
 	if target := inv.Find(r.To); target != nil && target.Distrusted != "" {
@@ -176,8 +176,10 @@ func forceRisk(st *state.State, s *state.Service, to cluster.MemberNo, now time.
 	if spec := st.Compiled(); spec != nil && claim.ReplicatesItself(spec.Service(s.Name)) {
 		return api.Risk{Unknown: true}
 	}
-	if may := s.Lock.MayHold(&st.Group, lock.Holder{Node: to, Inc: st.Group.Admission(to).Inc}); !s.Lock.Data || may == lock.Accepted && !s.Lock.Sticky {
-		return api.Risk{Text: api.RiskNothing}
+	may := s.Lock.MayHold(&st.Group, lock.Holder{Node: to, Inc: st.Group.Admission(to).Inc})
+	target := claim.Target{NoVolumes: claim.Current(!s.Lock.Data), HasLastWrite: claim.Current(may == lock.Accepted && !s.Lock.Sticky)}
+	if c := target.Risk(); c.None() {
+		return api.RiskOf(c)
 	}
 	r.Unknown = true
 	for i := len(st.Decisions) - 1; i >= 0; i-- {

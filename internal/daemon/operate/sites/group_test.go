@@ -73,7 +73,7 @@ func TestAGroupPromisesNoMoreThanItsWeakestMember(t *testing.T) {
 	}
 
 	shared[2].Spec.Memories = []cluster.MemorySpec{{Name: "sessions"}}
-	loss := survey.UnitOf(shared, &shared[0]).Loss([]api.Risk{survey.NoLoss, {Unknown: true, AgeMs: 2000, Text: "2 s"}, survey.NoLoss})
+	loss := survey.UnitOf(shared, &shared[0]).Loss([]api.Risk{api.NoReplicaAffected, {Unknown: true, AgeMs: 2000, Text: "2 s"}, api.NoReplicaAffected})
 	if loss.AgeMs != 2000 || !strings.Contains(loss.Text, "for files, 2 s; for web, the contents of memory regions") {
 		t.Errorf("%+v", loss)
 	}

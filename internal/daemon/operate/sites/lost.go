@@ -349,7 +349,7 @@ func (b *Handlers) Candidates(ctx context.Context, services []string) (all []tic
 	}
 	heirs, whyNot := here.Takers(u, always)
 	for _, heir := range heirs {
-		loss := survey.NoLoss
+		var loss api.Risk // only its age is used
 		if !heir.NoVolumes {
 			loss = survey.PossibleLoss(heir, asked, time.Now(), b.clockOf(u[0].Peer))
 		}

@@ -96,7 +96,7 @@ func TestTheLossIsStatedAsASpanAndByTheClockOfTheLostSite(t *testing.T) {
 	if r := survey.PossibleLoss(k, asked, asked, survey.SiteClock{}); !strings.Contains(r.Text, "the other site's clock is unknown") {
 		t.Errorf("without a reading of that clock: %q", r.Text)
 	}
-	if r := survey.WithRegions(survey.NoLoss, &cluster.ServiceSpec{Memories: make([]cluster.MemorySpec, 1)}); r.None() || !strings.Contains(r.Text, "memory regions") {
+	if r := survey.WithRegions(api.NoReplicaAffected, &cluster.ServiceSpec{Memories: make([]cluster.MemorySpec, 1)}); r.None() || !strings.Contains(r.Text, "memory regions") {
 		t.Errorf("with a memory region: %+v", r)
 	}
 }

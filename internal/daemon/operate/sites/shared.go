@@ -89,7 +89,7 @@ func addOutcome(sum, o *api.Outcome) {
 			sum.Decisions = append(sum.Decisions, o.Decision)
 		}
 		if o.Lost != nil {
-			lost := survey.WorseRisk(*cmp.Or(sum.Lost, &survey.NoLoss), *o.Lost)
+			lost := survey.WorseRisk(*cmp.Or(sum.Lost, &api.NoReplicaAffected), *o.Lost)
 			sum.Lost = &lost
 		}
 	case p == nil:

@@ -8,7 +8,6 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
-	"github.com/hanode/hanode/internal/daemon/survey"
 )
 
 func TestLosslessMovesMayWaitForEachOtherAndAddUpToNoLoss(t *testing.T) {
@@ -18,7 +17,7 @@ func TestLosslessMovesMayWaitForEachOtherAndAddUpToNoLoss(t *testing.T) {
 		sum, err := eachShared(make([]snapshot.Shared, cluster.MaxServices), nil, func(*snapshot.Shared, api.Progress) (*api.Outcome, error) {
 			started.Done()
 			started.Wait()
-			return &api.Outcome{Lost: &survey.NoLoss}, nil
+			return &api.Outcome{Lost: &api.NoReplicaAffected}, nil
 		})
 		if err != nil || !sum.Lost.None() {
 			t.Errorf("%+v, %v", sum, err)
