@@ -1,14 +1,17 @@
 package alarm
 
+const askStatus = "hanode status {object} shows the command that starts it"
+
 // Alarms about a second site.
 var (
 	SiteLost = declare(Kind{Code: "site-lost", Severity: Crit, Ends: WithService, Part: Outage,
 		Text: "{object} may be down: {why}",
-		Remedy: "check hanode site status; if {site} is powered off or does not own the service, run " +
+		Remedy: "check hanode site status; if {site} is powered off, run " +
 			"hanode site failover {object} --plan",
 		Section: SiteSection,
 		Meaning: "The site that owns the service is unreachable, or neither site owns it.",
 		Action:  "See [A site is lost](../troubleshooting/site-failures.md#a-site-is-lost)."})
+	SiteUnowned = variant(SiteLost, SiteLost.Text, askStatus)
 
 	SiteSilent = declare(Kind{Code: "site-silent", Severity: Warn, Part: Cause,
 		Text:    "site {object} is unreachable. Its replicas are falling behind, and no service can move there",
@@ -43,7 +46,8 @@ var (
 		Meaning: "The site that owns the service was restored from a snapshot. The other site does not confirm its " +
 			"ownership, and keeps its own replica unchanged.",
 		Action: "[Choose which data to keep](../troubleshooting/site-failures.md#a-site-was-restored-from-a-snapshot)."})
-	OwnSiteRolledBack = variant(SiteRolledBack,
+	SiteRolledBackBeforeService = variant(SiteRolledBack, SiteRolledBack.Text, askStatus)
+	OwnSiteRolledBack           = variant(SiteRolledBack,
 		"this site was restored from a snapshot, and its data for {object} may be out of date. Site {site} "+
 			"does not confirm this site's ownership, and keeps its replica unchanged",
 		"to continue from the data at {site}, run hanode site switchover {object} --to {site} --accept-loss; "+

@@ -105,8 +105,11 @@ func (c Command) Harm() Harm {
 	return harm
 }
 
-// VerifiedOff returns the members, sites or arbiter that the command's flags declare to be powered off.
+// VerifiedOff returns the members, sites or arbiter that the command declares to be powered off.
 func (c Command) VerifiedOff() List[string] {
+	if c.Op == OpFenceConfirm.Operation {
+		return []string{c.Request.(FenceRequest).Node}
+	}
 	if f := c.fields()["verified_off"]; isSet(f) {
 		return f.Interface().(List[string])
 	}

@@ -55,6 +55,11 @@ func (r *Remedy) Where() string {
 // Sentence is the whole remedy in one line.
 func (r *Remedy) Sentence() string { return r.Text + " Run on " + r.Where() + ": " + r.Line() }
 
+// Refusal refuses another command, and recommends this remedy of the status instead.
+func (r *Remedy) Refusal(what, why string) *Error {
+	return &Error{Code: CodeRefused, What: what, Why: why, Do: r.Sentence(), Remedies: []Remedy{*r}}
+}
+
 // Offer adds a remedy to an error. purpose precedes "run COMMAND", as in "to move it now,".
 // Do lists the error's own advice first, and then the remedies from the least to the most harmful.
 func (e *Error) Offer(purpose string, c Command) *Error {

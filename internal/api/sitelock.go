@@ -14,6 +14,9 @@ type SiteLock struct {
 	Released     bool         `json:"released"`      // this site has released the service, and has heard of no later term
 	ConcededTerm string       `json:"conceded_term"` // the code for site claim at the other site; "": none
 	PeerHeardMs  Millis       `json:"peer_heard_ms"` // since the other site last answered this node; -1: never
+
+	Unbar    *Remedy  `json:"unbar,omitempty"`    // lets this node take the service from the other site
+	Unlisted []string `json:"unlisted,omitempty"` // reachable in-sync nodes that the spec no longer lists
 }
 
 // SiteRelease is how a term ended in a planned move: no write was acknowledged after Last.

@@ -142,8 +142,8 @@ func (b *Committer) NoQuorum() error {
 	if total == 0 { // the log is applied only once a leader has been elected
 		who, why = "the other members", b.Self+" has not reached a majority of the voters since its daemon started"
 	}
-	return &api.Error{Code: api.CodeNoQuorum, What: "cannot run the command without a quorum", Why: why,
-		Do: fmt.Sprintf("bring %s back online. If the loss is permanent, run hanode recover --keep %s", who, b.Self)}
+	err := &api.Error{Code: api.CodeNoQuorum, What: "cannot run the command without a quorum", Why: why, Do: "bring " + who + " back online (see hanode status)"}
+	return err.Offer("if the loss is permanent, make sure that all other members are powered off, then", api.OpRecover.Command(api.RecoverRequest{Keep: b.Self, VerifiedOff: silent}))
 }
 
 // DefaultPause is how long a pause lasts that nobody ends.

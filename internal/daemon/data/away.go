@@ -122,6 +122,7 @@ type Standing struct {
 	Pos        cluster.Position `json:"pos"`
 	Age        time.Duration    `json:"age"` // it has every write that was acknowledged longer ago
 	AgeKnown   bool             `json:"age_known"`
+	Distrusted bool             `json:"distrusted,omitempty"`
 	Following  bool             `json:"following"`
 	Fed        bool             `json:"fed"`                 // it follows, or is being made whole
 	Unreached  string           `json:"unreached,omitempty"` // why the other site's active is not reached, or not followed
@@ -163,7 +164,7 @@ func (v *Copy) Standing(ctx context.Context) Standing {
 	if st.Promotable { // it may have failed to follow, but it can serve
 		s.WhyNot, s.Unreached = "", cmp.Or(st.Failed, s.Unreached)
 	}
-	if st.Distrusted != "" {
+	if s.Distrusted = st.Distrusted != ""; s.Distrusted {
 		s.Unreached = "its replica starts only with hanode force, because " + st.Distrusted
 	}
 	if s.InRepair = st.Inconsistent != ""; st.Preserved != nil {

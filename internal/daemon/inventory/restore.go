@@ -37,8 +37,8 @@ func UnexaminedRisk(st *state.State, node, why, how string) (risk api.Risk, note
 		}
 		answers = append(answers, PromotionOf(inv, node).Answer)
 		if remote := inv.NodesAt(spec.OtherSite()); len(remote) > 0 && !st.Services[i].Lock.Ticket.Elsewhere() {
-			notes = append(notes, fmt.Sprintf("the replica of %s on %s at %s may be newer than the data on %s. To keep its writes, %s: hanode site failover %[1]s --i-have-verified-off=%[6]s",
-				spec.Name, strings.Join(remote, ", "), spec.OtherSite(), node, how, own))
+			notes = append(notes, fmt.Sprintf("the replica of %s on %s at %s may be newer than the data on %s. To keep its writes, %s: %s",
+				spec.Name, strings.Join(remote, ", "), spec.OtherSite(), node, how, api.OpSiteFailover.Command(api.SiteMoveRequest{Service: spec.Name, VerifiedOff: []string{own}})))
 		}
 	}
 	if risk = RiskOf(answers...); risk.Verdict == api.RiskNothing && len(answers) > 0 {

@@ -101,7 +101,7 @@ func (m *SiteMove) unfedHeir(service string, all survey.Views, asked time.Time, 
 	}
 	if l := s.Lock; l.Sticky && l.LastActive != "" && !l.LastActiveUp {
 		return nil, m.refuse(l.LastActive+" is unreachable and may still be running the service without the witness",
-			fmt.Sprintf("start %s, or power it off and run hanode member remove %[1]s", l.LastActive))
+			fmt.Sprintf("start %s, or power it off and run %s", l.LastActive, api.OpMemberRemove.Command(api.MemberRequest{Name: l.LastActive})))
 	}
 	usable := slices.DeleteFunc(all.UsableSpares(s), func(k *api.SiteCopy) bool { return only != "" && k.Node != only })
 	k := all.Best(s, usable)
@@ -119,8 +119,8 @@ func (m *SiteMove) unfedHeir(service string, all survey.Views, asked time.Time, 
 	if h.Risk.None() || m.r.AcceptLoss {
 		return h, nil
 	}
-	do := fmt.Sprintf("if %s cannot run the service, use hanode site switchover %s --to %s --accept-loss",
-		s.Holder, s.Name, s.Peer)
+	do := fmt.Sprintf("if %s cannot run the service, use %s",
+		s.Holder, api.OpSiteSwitchover.Command(api.SiteMoveRequest{Service: s.Name, To: s.Peer, AcceptLoss: true}))
 	if s.Lock.Resting {
 		do = fmt.Sprintf("the replica receives writes only while the service is running (hanode service start %s); %s",
 			s.Name, do)

@@ -14,6 +14,7 @@ import (
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/incident"
+	"github.com/hanode/hanode/internal/daemon/admit"
 	"github.com/hanode/hanode/internal/daemon/status"
 	"github.com/hanode/hanode/netid/vip"
 )
@@ -203,7 +204,7 @@ func (n *Node) watchMembers() {
 	look := n.look()
 	for _, name := range nodes {
 		switch m := c.State().MemberByName(name); {
-		case !quorum || status.HoldsAny(c, m.No):
+		case !quorum || admit.Removal(c, "replacement", name, false) != nil:
 			look.raise(alarm.NodeNotReplaceable, name)
 		case m.Drained:
 			look.raise(alarm.DrainedNodeOffline.At(alarm.Info), name)

@@ -90,6 +90,8 @@ func (n *Node) raiseSiteAlarms(shared []state.Service, before map[string]time.Ti
 		v, away := n.sites.Visit(other), s.Lock.Ticket.Elsewhere()
 		silent, there := time.Since(v.Heard) > siteLasts/2, v.Told.Block(s.Name)
 		switch {
+		case away && slices.Contains(v.RolledBack, s.Name) && there == nil:
+			look.raise(alarm.SiteRolledBackBeforeService, s.Name, other)
 		case away && slices.Contains(v.RolledBack, s.Name):
 			look.raise(alarm.SiteRolledBack, s.Name, other, n.dir.Identity.Name)
 		case !away && slices.Contains(v.Distrusts, s.Name):
@@ -99,7 +101,7 @@ func (n *Node) raiseSiteAlarms(shared []state.Service, before map[string]time.Ti
 		case silent && !away && lasts("silent/"+other):
 			look.raise(alarm.SiteSilent, other)
 		case !silent && away && (there == nil || !there.Held) && lasts("lost/"+s.Name):
-			look.raise(alarm.SiteLost, s.Name, "neither this site nor "+other+" is allowed to run it", other)
+			look.raise(alarm.SiteUnowned, s.Name, "neither this site nor "+other+" is allowed to run it")
 		}
 		if t.NotAutomatic != "" && lasts("manual/"+s.Name) {
 			look.raise(alarm.SiteManual, s.Name, t.NotAutomatic)

@@ -26,5 +26,9 @@ func (b *Backend) QualifyError(ctx context.Context, err error) error {
 // refuses is false if the dry run has no answer in time. Its caller has no name, so a denial says nothing either.
 func (b *Backend) refuses(ctx context.Context, c api.Command) bool {
 	_, err := c.DryRun().Run(ctx, b)
-	return err != nil && api.AsError(err).Code != api.CodeTimeout && api.AsError(err).Code != api.CodeDenied
+	if err == nil {
+		return false
+	}
+	code := api.AsError(err).Code
+	return code == api.CodeRefused || ctx.Err() == nil && code != api.CodeDenied
 }

@@ -103,6 +103,12 @@ func lockOf(c *decide.Core, v *state.Service) *api.SiteLock {
 		if up(n) && (may || powerLoss) && (!l.Sticky || n == l.Holder.Node) && !c.Distrusts(v.No, n) {
 			out.Candidates = append(out.Candidates, st.MemberName(n))
 		}
+		if up(n) && !l.Eligible.Has(n) {
+			out.Unlisted = append(out.Unlisted, st.MemberName(n))
+		}
+	}
+	if out.Quorum && l.Ticket.Elsewhere() {
+		out.Unbar = unbar(c, v)
 	}
 	if term, last, ok := st.LastRelease(v); ok {
 		out.Release = &api.SiteRelease{Term: term, Last: api.Position{Epoch: uint64(last.Epoch), Generation: uint64(last.Gen), Sequence: last.Seq}}
@@ -119,15 +125,27 @@ func whyBarred(c *decide.Core, v *state.Service) string {
 	case v.Lock.Ticket.Phase == ticket.Blank:
 		return "its site does not know yet which site owns the service"
 	case v.Lock.Ticket.Elsewhere() && v.Lock.Holder.Node != 0:
-		return fmt.Sprintf("%s was the last active node at its site and has not confirmed that it stopped (start it, or run hanode member remove %[1]s)", c.State().MemberName(v.Lock.Holder.Node))
-	case self.Drained:
-		return "it is drained (hanode member undrain " + self.Name + ")"
-	case v.Stopped:
-		return "the service is stopped at its site (hanode service start " + v.Name + ")"
-	case v.Lock.Held:
-		return "the service is held at its site (hanode service clear " + v.Name + ")"
+		last := c.State().MemberName(v.Lock.Holder.Node)
+		return fmt.Sprintf("%s was the last active node at its site and has not confirmed that it stopped (start it, or run %s)", last, api.OpMemberRemove.Command(api.MemberRequest{Name: last}))
+	}
+	if r := unbar(c, v); r != nil {
+		return r.Text + " (" + r.Line() + ")"
 	}
 	return ""
+}
+
+// unbar returns the command that lifts an operator's restriction on this node. Its text names the restriction.
+func unbar(c *decide.Core, v *state.Service) *api.Remedy {
+	switch self := c.State().Member(c.Self()); {
+	case self == nil:
+	case self.Drained:
+		return api.OpUndrain.Command(api.MemberRequest{Name: self.Name}).On(self.Name, "", "it is drained")
+	case v.Stopped:
+		return api.OpService.Command(api.ServiceRequest{Action: api.ActionStart, Service: v.Name}).On(self.Name, "", "the service is stopped at its site")
+	case v.Lock.Held:
+		return api.OpService.Command(api.ServiceRequest{Action: api.ActionClear, Service: v.Name}).On(self.Name, "", "the service is held at its site")
+	}
+	return nil
 }
 
 func SharedNamed(all []Shared, name string) *Shared {

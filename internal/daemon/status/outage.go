@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
@@ -12,15 +11,14 @@ import (
 	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/admit"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/replication/loss"
 )
 
-// RecoverAfter is how long a site must have been without quorum before recover is accepted.
-const RecoverAfter = 60 * time.Second
-
 // outage is what keeps this site from starting a service that it holds. Its methods are pure.
 type outage struct {
+	cluster *snapshot.Detail
 	service string
 	self    string
 	nodes   []string // that may run it
@@ -29,11 +27,12 @@ type outage struct {
 	hasData bool
 	loss    claim.Loss // of a failover to an in-sync node
 
-	quorumLost time.Duration // 0: there is a quorum
-	automatic  bool          // a node starts it without an operator
-	unblock    []string      // the arguments of a command that lets an in-sync node start it
-	unblocks   string        // what that command does
-	failing    []string      // in-sync nodes that report that they cannot run it
+	noQuorum   bool
+	mayRecover bool
+	automatic  bool        // a node starts it without an operator
+	unblock    api.Command // lets an in-sync node start it
+	unblocks   string      // what that command does
+	failing    []string    // in-sync nodes that report that they cannot run it
 	inSync     []string
 	lastActive string // "": the log names none
 }
@@ -49,7 +48,7 @@ func outageOf(self string, c *snapshot.Detail, view *plan.View, s *state.Service
 	if f.PowerLost {
 		failover.CachesLost = plan.WhyAllLostWrites(&s.Lock)
 	}
-	o := &outage{service: s.Name, self: self, nodes: f.Spec.Nodes, inSync: inSyncNames(st, s), hasData: s.Lock.Data, loss: failover.Loss()}
+	o := &outage{cluster: c, service: s.Name, self: self, nodes: f.Spec.Nodes, inSync: inSyncNames(st, s), hasData: s.Lock.Data, loss: failover.Loss()}
 	for i := range st.Members {
 		m := &st.Members[i]
 		if m.Removed {
@@ -64,29 +63,29 @@ func outageOf(self string, c *snapshot.Detail, view *plan.View, s *state.Service
 		}
 	}
 	if _, _, _, quorum := c.Quorum(); !quorum {
-		o.quorumLost = max(c.QuorumLost(), 1)
+		o.noQuorum, o.mayRecover = true, admit.Recover(c.Snapshot) == nil
 		return o
 	}
 	o.automatic = look.Moving || !c.Joined()
 	o.findCandidates(st, s, f)
 	switch {
 	case s.Lock.Held:
-		o.unblockWith("Reset the failover limit", "service", "clear", s.Name)
+		o.unblockWith("Reset the failover limit", api.OpService.Command(api.ServiceRequest{Action: api.ActionClear, Service: s.Name}))
 	case look.Unfenced != "":
-		o.unblockWith("Power "+look.Unfenced+" off manually, then confirm that it is off", "fence", "confirm", look.Unfenced)
+		o.unblockWith("Power "+look.Unfenced+" off manually, then confirm that it is off", api.OpFenceConfirm.Command(api.FenceRequest{Node: look.Unfenced}))
 	case look.Awaits == "" || view.Decide(f).Move:
 	case f.Paused:
-		o.unblockWith("Resume automatic failover", "resume", s.Name)
+		o.unblockWith("Resume automatic failover", api.OpResume.Command(api.PauseRequest{Service: s.Name}))
 	case len(f.Spec.Approvers) > 0:
-		o.unblockWith("Approve the pending failover", "approve", s.Name)
+		o.unblockWith("Approve the pending failover", api.OpApprove.Command(api.ApproveRequest{Service: s.Name, Yes: true}))
 	default:
-		o.unblockWith("Confirm the pending failover", "failover", s.Name)
+		o.unblockWith("Confirm the pending failover", api.OpFailover.Command(api.MoveRequest{Service: s.Name}))
 	}
 	return o
 }
 
-func (o *outage) unblockWith(what string, args ...string) {
-	o.automatic, o.unblocks, o.unblock = false, what, args
+func (o *outage) unblockWith(what string, c api.Command) {
+	o.automatic, o.unblocks, o.unblock = false, what, c
 }
 
 // findCandidates looks at the reachable nodes to which the log would grant the service.
@@ -103,9 +102,9 @@ func (o *outage) findCandidates(st *state.State, s *state.Service, f *plan.Servi
 		case f.Reports[m.No].Unhealthy, f.Reports[m.No].Replica == cluster.ReplicaDistrusted:
 			o.failing = append(o.failing, name)
 		case m.Drained:
-			o.unblocks, o.unblock = "Allow the drained node "+name+" to run services again", []string{"member", "undrain", name}
+			o.unblocks, o.unblock = "Allow the drained node "+name+" to run services again", api.OpUndrain.Command(api.MemberRequest{Name: name})
 		case f.Avoids.Has(m.No):
-			o.unblocks, o.unblock = "Allow "+s.Name+" to run on "+name+" again", []string{"service", "avoid", s.Name, "--clear"}
+			o.unblocks, o.unblock = "Allow "+s.Name+" to run on "+name+" again", api.OpService.Command(api.ServiceRequest{Action: api.ActionAllow, Service: s.Name})
 		default:
 			o.automatic = true
 		}
@@ -114,15 +113,17 @@ func (o *outage) findCandidates(st *state.State, s *state.Service, f *plan.Servi
 
 // unblocking is the remedy that lets the cluster fail over normally; nil: there is none.
 func (o *outage) unblocking() *api.Remedy {
-	if o.automatic || o.unblock == nil {
+	if o.automatic || o.unblock.Op == nil {
 		return nil
 	}
-	return &api.Remedy{Command: append([]string{"hanode"}, o.unblock...), Node: o.self, CanLoseData: o.loss.Severe(), Text: o.unblocks + ". " + o.loss.Forecast()}
+	r := o.unblock.On(o.self, "", o.unblocks+". "+o.loss.Forecast())
+	r.CanLoseData = o.loss.Severe()
+	return r
 }
 
 // stuck says that only force or recover can start the service at this site.
 func (o *outage) stuck() bool {
-	return o.quorumLost >= RecoverAfter || o.quorumLost == 0 && !o.automatic && o.unblock == nil
+	return o.mayRecover || !o.noQuorum && !o.automatic && o.unblock.Op == nil
 }
 
 // lastResort is force or recover on the reachable node of this site that has the newest consistent
@@ -131,7 +132,7 @@ func (o *outage) lastResort(inv loss.Inventory) *api.Remedy {
 	if !o.stuck() {
 		return nil
 	}
-	if o.quorumLost == 0 && slices.ContainsFunc(o.failing, func(node string) bool { r := inv.Find(node); return r == nil || r.Usable() && r.Distrusted == "" }) {
+	if !o.noQuorum && slices.ContainsFunc(o.failing, func(node string) bool { r := inv.Find(node); return r == nil || r.Usable() && r.Distrusted == "" }) {
 		return nil
 	}
 	node := ""
@@ -146,18 +147,18 @@ func (o *outage) lastResort(inv loss.Inventory) *api.Remedy {
 	switch {
 	case node == "":
 		return nil
-	case o.quorumLost > 0:
+	case o.noQuorum:
 		return o.recoverOn(node)
 	}
-	r := &api.Remedy{Command: []string{"hanode", "force", o.service, "--to", node, "--accept-loss"}, Node: node, CanLoseData: o.hasData || o.loss.Severe(), Text: "Start " + o.service + " on " + node + "."}
+	r := admit.ForceCommand(o.service, node, o.lastActive).On(node, "", "Start "+o.service+" on "+node+".")
+	r.CanLoseData = o.hasData || o.loss.Severe()
 	if o.hasData {
 		r.Text = fmt.Sprintf("Start %s on %s, which has the newest reachable replica. Acknowledged writes may be lost. Add --plan to see what is at risk.", o.service, node)
 	}
 	if target := inv.Find(node); target != nil && target.Distrusted != "" {
 		r.Text += " That replica was changed outside hanode, so inspect its files first."
 	}
-	if o.lastActive != "" && o.lastActive != node {
-		r.Command, r.VerifyOff = append(r.Command, "--i-have-verified-off="+o.lastActive), []string{o.lastActive}
+	if len(r.VerifyOff) > 0 {
 		r.Text = fmt.Sprintf("If %s cannot be repaired, make sure that it is powered off. %s", o.lastActive, r.Text)
 	}
 	missing := slices.DeleteFunc(slices.Clone(o.inSync), func(n string) bool {
@@ -172,7 +173,7 @@ func (o *outage) lastResort(inv loss.Inventory) *api.Remedy {
 
 func (o *outage) recoverOn(node string) *api.Remedy {
 	others := slices.DeleteFunc(slices.Clone(o.members), func(m string) bool { return m == node })
-	return &api.Remedy{Command: []string{"hanode", "recover", "--keep", node, "--i-have-verified-off=" + strings.Join(others, ",")}, Node: node, CanLoseData: true, VerifyOff: others,
-		Text: fmt.Sprintf("If quorum cannot be restored, make sure that all other members (%s) are powered off, then create a new cluster from %s alone. Writes that exist only on those members will be missing.",
-			strings.Join(others, ", "), node)}
+	return api.OpRecover.Command(api.RecoverRequest{Keep: node, VerifiedOff: others}).On(node, "",
+		fmt.Sprintf("If quorum cannot be restored, make sure that all other members (%s) are powered off, then create a new cluster from %s alone. Writes that exist only on those members will be missing.",
+			strings.Join(others, ", "), node))
 }

@@ -3,10 +3,10 @@ package status
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/claim"
+	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/replication/loss"
 )
 
@@ -26,10 +26,12 @@ func TestTheLastResortUsesTheNewestConsistentReplica(t *testing.T) {
 			o.failing, inv.Replicas[0] = []string{"a"}, replica("a", 99, true)
 		}},
 		{"a failover is under way", "", func(o *outage, _ *loss.Inventory) { o.automatic = true }},
-		{"an approval is enough", "", func(o *outage, _ *loss.Inventory) { o.unblockWith("Approve", "approve", "db") }},
+		{"an approval is enough", "", func(o *outage, _ *loss.Inventory) {
+			o.unblockWith("Approve", api.OpApprove.Command(api.ApproveRequest{Service: "db", Yes: true}))
+		}},
 		{"no usable replica", "", func(_ *outage, inv *loss.Inventory) { inv.Replicas = inv.Replicas[:2] }},
-		{"recover is still refused", "", func(o *outage, _ *loss.Inventory) { o.quorumLost = RecoverAfter - time.Second }},
-		{"no quorum", "hanode recover --keep c --i-have-verified-off=a,b,d,w", func(o *outage, _ *loss.Inventory) { o.quorumLost = RecoverAfter }},
+		{"recover is still refused", "", func(o *outage, _ *loss.Inventory) { o.noQuorum = true }},
+		{"no quorum", "hanode recover --keep c --i-have-verified-off=a,b,d,w", func(o *outage, _ *loss.Inventory) { o.noQuorum, o.mayRecover = true, true }},
 	} {
 		o := &outage{service: "db", self: "b", nodes: []string{"a", "b", "c", "d"}, members: []string{"a", "b", "c", "d", "w"}, hasData: true, lastActive: "a"}
 		inv := loss.Inventory{Replicas: []loss.Replica{{Node: "a"}, replica("b", 90, false), replica("d", 40, true), replica("c", 50, true)}}
@@ -55,7 +57,7 @@ func TestARemedyStatesTheLossOfTheFailover(t *testing.T) {
 	for mode, want := range map[string]string{"sync": "No acknowledged write is lost.", "sync-on-fsync": "No fsynced write is lost.", "async": "Data loss: possibly the latest writes"} {
 		spec := &cluster.ServiceSpec{Volumes: []cluster.VolumeSpec{{Mode: mode}}}
 		o := &outage{self: "b", loss: claim.Promotion{Spec: spec, InSync: true}.Loss()}
-		o.unblockWith("Approve", "approve", "db")
+		o.unblockWith("Approve", api.OpApprove.Command(api.ApproveRequest{Service: "db", Yes: true}))
 		if r := o.unblocking(); r.Line() != "hanode approve db" || r.CanLoseData != (mode == "async") || !strings.HasPrefix(r.Text, "Approve. "+want) {
 			t.Errorf("%s: %+v", mode, r)
 		}

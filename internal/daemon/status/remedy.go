@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/admit"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
+	"github.com/hanode/hanode/replication/loss"
 )
 
 // A remedy comes from the first of these that has one:
@@ -26,7 +28,6 @@ func (b *Reporter) addLastResorts(ctx context.Context, st *api.Status, sites map
 	ctx, cancel := context.WithTimeout(ctx, remedyWait)
 	defer cancel()
 	var asking sync.WaitGroup
-	defer asking.Wait()
 	slots := make(chan struct{}, remediesAtOnce)
 	for i := range st.Services {
 		v := &st.Services[i]
@@ -44,11 +45,59 @@ func (b *Reporter) addLastResorts(ctx context.Context, st *api.Status, sites map
 			if ctx.Err() != nil { // a node that was too slow may have the best replica
 				return
 			}
-			if v.Remedy = o.lastResort(inv); v.Remedy != nil && e != nil {
+			if o.offerLastResort(v, inv); v.Remedy != nil && e != nil {
 				v.Remedy.Site = v.Site
 				v.Remedy.Text += " " + e.shared.Peer + " cannot take over now, and its replica may be newer. See hanode site status."
 			}
 		})
+	}
+	asking.Wait()
+	agreeOnRecover(st, outages)
+}
+
+// offerLastResort sets the remedy of a service, or says in its note why there is none.
+func (o *outage) offerLastResort(v *api.Service, inv loss.Inventory) {
+	note := ""
+	if r := o.lastResort(inv); r != nil {
+		err := api.AsError(admit.ForceRemedy(o.cluster, inv, r))
+		if err == nil {
+			v.Remedy = r
+			return
+		}
+		note = "a forced failover to " + r.Node + " is not possible yet, because " + err.Why + " (" + err.Do + ")"
+	} else if o.hasData && !o.noQuorum && v.Site == "" && inv.Newest() == nil {
+		note = "no reachable node has a usable replica, so " + WithoutReplicas(o.service)
+	}
+	if v.Note != "" && note != "" {
+		v.Note += "; "
+	}
+	v.Note += note
+}
+
+// WithoutReplicas says how to start a service of which no replica is reachable.
+func WithoutReplicas(service string) string {
+	return "mount the disks or start the nodes that have the data. If all replicas are lost, apply a spec without the service (--remove " + service +
+		"), unpack a backup on its first node, run hanode volume adopt there for each volume, and apply the original spec again"
+}
+
+// agreeOnRecover keeps the remedy of one service from giving up the newest replica of another, because recover keeps one node for all.
+func agreeOnRecover(st *api.Status, outages map[string]*outage) {
+	var all, withData []*api.Service
+	for i := range st.Services {
+		if v := &st.Services[i]; outages[v.Name] != nil && v.Remedy.Is(api.OpRecover.Operation) {
+			if all = append(all, v); outages[v.Name].hasData {
+				withData = append(withData, v)
+			}
+		}
+	}
+	for _, v := range all {
+		if o := outages[v.Name]; !o.hasData && len(withData) > 0 && slices.Contains(o.nodes, withData[0].Remedy.Node) {
+			v.Remedy = o.recoverOn(withData[0].Remedy.Node)
+			v.Remedy.Site = v.Site
+		}
+		if i := slices.IndexFunc(withData, func(other *api.Service) bool { return other.Remedy.Node != v.Remedy.Node }); i >= 0 {
+			v.Remedy.Text += " The newest reachable replica of " + withData[i].Name + " is on " + withData[i].Remedy.Node + ", which this command gives up."
+		}
 	}
 }
 
@@ -76,7 +125,7 @@ func knownRemedy(v *api.Service, o *outage, e *bothSites) *api.Remedy {
 			return r
 		}
 	}
-	if e == nil || e.service == nil || e.service.Remedy == nil || v.Protection != api.Down && !(v.State == api.StateAway && e.silent) {
+	if e == nil || e.service == nil || e.service.Remedy == nil || v.Protection != api.Down && !(v.State == api.StateAway && (e.silent || !e.heldThere)) {
 		return nil
 	}
 	r := *e.service.Remedy

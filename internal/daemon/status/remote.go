@@ -246,7 +246,7 @@ func (b *Reporter) ServingHere() map[string]*api.Serving {
 		}
 		switch o := outageOf(b.Self, c, view, s); {
 		case o == nil:
-		case o.quorumLost >= RecoverAfter:
+		case o.mayRecover:
 			out.Recover = o.recoverOn(b.Self)
 			out.Recover.Site = v.Site
 		case !s.Lock.Ticket.Bars():

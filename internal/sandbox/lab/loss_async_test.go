@@ -22,7 +22,7 @@ func TestRemediesForAnAsyncReplica(t *testing.T) {
 	o.writes(nodeA, "first")
 	o.sees(nodeB, "cat /srv/db/first 2> /dev/null", "first", siteWait)
 
-	const toB = "hanode force db --to b --accept-loss --i-have-verified-off a"
+	const toB = "hanode force db --to b --accept-loss --i-have-verified-off=a"
 	onlyB := o.dbFile(nodeB, `"b"`, asyncVolume)
 	o.tells(nodeB, onlyB, api.ExitRefused, toB)
 	o.types(nodeA, "hanode service stop db --yes && systemctl stop hanode")

@@ -182,7 +182,7 @@ func (o *office) parisIsGoneForGood() {
 	o.sees(lyon, "hanode site status", api.SiteUnconfirmed, siteWait)
 	o.tells(lyon, "hanode site remove paris --gone-for-good --yes", api.ExitRefused, "hanode site claim db")
 	o.types(lyon, "hanode site claim db --i-have-verified-off=paris")
-	o.tells(lyon, "hanode site remove paris --yes", api.ExitDone, "--gone-for-good")
+	o.tells(lyon, "hanode site remove paris --yes", api.ExitDone, "--permanently")
 	o.tells(lyon, "hanode site remove paris --gone-for-good --plan", api.ExitDone, "if paris comes back before it is wiped")
 	o.types(lyon, "hanode site remove paris --gone-for-good --yes")
 	o.sees(lyon, "hanode site status", "is not linked to another site", siteWait)

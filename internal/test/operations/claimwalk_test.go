@@ -24,12 +24,15 @@ const (
 	walkSettle = 15 * time.Second
 )
 
-// A claimWalk injects random faults, and acts on what the status says after each one.
+// A claimWalk injects random faults, and acts on what the status says after each one. Odd seeds have two sites.
 type claimWalk struct {
 	*env
 	rand   *rand.Rand
 	latest string // the last acknowledged content of dataFile; "" after a remedy that may lose it
 	acted  map[string]int
+
+	nodes  string // of db at paris
+	forked bool   // recover has created a new cluster, which ends the walk
 }
 
 func TestClaimsHoldWhenActedOn(t *testing.T) {
@@ -39,7 +42,7 @@ func TestClaimsHoldWhenActedOn(t *testing.T) {
 	acted := map[string]int{}
 	for seed := *walkSeed; seed < *walkSeed+*walkSeeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			scenario(t, steps{paris}, func(e *env) {
+			scenario(t, steps{[]step{paris, linked}[seed%2]}, func(e *env) {
 				(&claimWalk{env: e, rand: rand.New(rand.NewPCG(seed, 0)), acted: acted}).run()
 			})
 		})
@@ -48,13 +51,13 @@ func TestClaimsHoldWhenActedOn(t *testing.T) {
 }
 
 func (k *claimWalk) run() {
-	nodes := "a b"
+	k.nodes = "a b"
 	if k.rand.IntN(2) == 0 {
 		thirdNode(k.env)
-		nodes = "c a b"
+		k.nodes = "c a b"
 	}
-	running(block("db", nodes, withVolume), block("web", "b a"), block("batch", nodes, manual), block("app", nodes, activeActive),
-		block("front", nodes, `requires = ["app"]`))(k.env)
+	running(k.blocks()...)(k.env)
+	k.awaitStatus(k.a, "services[db].protection=protected")
 	for range walkSteps {
 		k.disturb()
 		time.Sleep(walkSettle)
@@ -62,14 +65,29 @@ func (k *claimWalk) run() {
 		if st := k.status(); st != nil && !k.followRemedy(st) && k.rand.IntN(2) == 0 {
 			k.killAMember(st)
 		}
+		if !k.forked {
+			k.tryACommand()
+		}
+		if k.forked {
+			return
+		}
 	}
 	k.repairAll()
+}
+
+// blocks returns the spec, with further lines for db.
+func (k *claimWalk) blocks(lines ...string) []string {
+	if k.x != nil {
+		lines = append(lines, toLyon)
+	}
+	return []string{block("db", k.nodes, append(lines, withVolume)...), block("web", "b a"), block("batch", k.nodes, manual),
+		block("app", k.nodes, activeActive), block("front", k.nodes, `requires = ["app"]`)}
 }
 
 func pick[T any](r *rand.Rand, all ...T) T { return all[r.IntN(len(all))] }
 
 func (k *claimWalk) members(keep func(*bubble.Machine) bool) []*bubble.Machine {
-	return slices.DeleteFunc(slices.Clone(k.paris), func(m *bubble.Machine) bool { return !keep(m) })
+	return slices.DeleteFunc(k.Machines(), func(m *bubble.Machine) bool { return !keep(m) })
 }
 
 func (k *claimWalk) named(name string) *bubble.Machine {
@@ -93,7 +111,11 @@ func (k *claimWalk) status() *api.Status {
 }
 
 func (k *claimWalk) disturb() {
-	if off := k.members(func(m *bubble.Machine) bool { return !m.Up() }); len(off) > 1 || len(off) > 0 && k.rand.IntN(4) > 0 {
+	if off := k.members(func(m *bubble.Machine) bool { return !m.Up() }); len(off) > 1 && k.rand.IntN(6) == 0 {
+		k.note("wait until recover is accepted")
+		time.Sleep(70 * time.Second)
+		return
+	} else if len(off) > 1 || len(off) > 0 && k.rand.IntN(4) > 0 {
 		m := pick(k.rand, off...)
 		k.note("start", m.Name)
 		m.Start()
@@ -102,8 +124,22 @@ func (k *claimWalk) disturb() {
 	node, service := pick(k.rand, k.runningNodes()...), pick(k.rand, "db", "web", "batch", "front")
 	other := pick(k.rand, k.members(func(m *bubble.Machine) bool { return m != node })...)
 	var err error // a refusal leaves a state that is just as good to test
-	fault := pick(k.rand, "partition", "heal", "heal", "drain", "undrain", "pause", "break", "shut down", "switch over")
+	faults := []string{"partition", "heal", "heal", "drain", "undrain", "pause", "break", "shut down", "switch over", "change the spec", "damage"}
+	if k.x != nil {
+		faults = append(faults, "WAN outage", "site outage")
+	}
+	fault := pick(k.rand, faults...)
 	switch fault {
+	case "WAN outage":
+		k.Isolate(k.x)
+	case "site outage":
+		k.powerOff(pick(k.rand, "paris", "lyon"))
+	case "change the spec": // it stays pending for the members and the site that are unreachable
+		if node != k.x {
+			_, err = bubble.Try(node, api.OpApply, api.ApplyRequest{Text: k.Spec(header + strings.Join(k.blocks(pick(k.rand, "", withCheck)), "\n"))})
+		}
+	case "damage":
+		k.damage(node)
 	case "partition":
 		k.Partition([]*bubble.Machine{node}, []*bubble.Machine{other})
 	case "heal":
@@ -169,40 +205,6 @@ func (k *claimWalk) killAMember(st *api.Status) {
 	}
 }
 
-// followRemedy runs one remedy of the status, which must start its service or lead to another remedy. It omits those that need a member to be off.
-func (k *claimWalk) followRemedy(st *api.Status) bool {
-	i := slices.IndexFunc(st.Services, func(v api.Service) bool { return v.Remedy != nil && len(v.Remedy.VerifyOff) == 0 })
-	if i < 0 {
-		return false
-	}
-	service, r := st.Services[i].Name, st.Services[i].Remedy
-	k.note("remedy for", service, r.Sentence())
-	k.acted["a remedy"]++
-	if service == "db" && r.CanLoseData {
-		k.latest = ""
-	}
-	on, args := k.named(r.Node), r.Command[1:]
-	switch {
-	case args[0] == "failover":
-		bubble.Do(on, api.OpFailover, api.MoveRequest{Service: args[1]})
-	case args[0] == "resume":
-		bubble.Do(on, api.OpResume, api.PauseRequest{Service: args[1]})
-	case args[0] == "force":
-		bubble.Do(on, api.OpForce, api.ForceRequest{Service: args[1], To: args[3], AcceptLoss: true})
-	case args[1] == "undrain":
-		bubble.Do(on, api.OpUndrain, api.MemberRequest{Name: args[2]})
-	case args[0] == "service":
-		bubble.Do(on, api.OpService, api.ServiceRequest{Action: args[1], Service: args[2]})
-	default:
-		k.Fatal("the test cannot run " + r.Line())
-	}
-	time.Sleep(walkSettle)
-	if v := on.Service(service); k.RunsOn(service) == "" && (v.Remedy == nil || v.Remedy.Line() == r.Line()) {
-		k.Fatalf("%s did not help: %s", r.Line(), v.Note)
-	}
-	return true
-}
-
 // repairAll ends all faults. The status must then have no doubt left.
 func (k *claimWalk) repairAll() {
 	k.note("repair all")
@@ -215,7 +217,7 @@ func (k *claimWalk) repairAll() {
 		bubble.Do(m, api.OpUndrain, api.MemberRequest{Name: m.Name})
 	}
 	for _, v := range k.a.Status().Services {
-		k.followRemedy(k.a.Status())
+		k.followRemedy(k.status())
 		if !v.PausedUntil.IsZero() {
 			_, _ = bubble.Try(k.a, api.OpResume, api.PauseRequest{Service: v.Name}) // a remedy may have done that
 		}
@@ -224,7 +226,12 @@ func (k *claimWalk) repairAll() {
 	for _, name := range strings.Fields("db web front") {
 		_, _ = bubble.Try(k.a, api.OpService, api.ServiceRequest{Action: "clear", Service: name}) // there may be nothing to clear
 	}
-	for _, m := range k.runningNodes() {
+	k.followAlarms()
+	if k.RunsOn("db") == "x" {
+		k.awaitStatus(k.x, "services[db].remote.state=in-sync")
+		bubble.Do(k.x, api.OpSiteFailback, siteMove)
+	}
+	for _, m := range k.members(func(m *bubble.Machine) bool { return m != k.w && m != k.x }) {
 		k.awaitStatus(m, "services[db].protection=protected", "services[web].protection=protected", "services[app].protection=protected", "services[front].protection=protected")
 	}
 	k.writeData()

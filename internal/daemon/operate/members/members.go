@@ -15,6 +15,7 @@ import (
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/pki"
+	"github.com/hanode/hanode/internal/daemon/admit"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/membership"
 )
@@ -69,48 +70,11 @@ func addrTexts(in []netip.AddrPort) (out []string) {
 	return out
 }
 
-// canLose refuses to take a voter away when those that remain and are heard would be no majority, or while it serves something. first: its services go before it does.
 func (b *Handlers) canLose(what, name string, first bool) error {
 	if err := b.Commits.NoQuorum(); err != nil {
 		return err
 	}
-	refused := what + " of " + name + " refused"
-	c := b.Cluster.Snapshot()
-	m := c.State().MemberByName(name)
-	if m == nil {
-		return api.UnknownMember(name)
-	}
-	if !first && servesHere(c, name) {
-		why, do := name+" has active services", "move its services away first with hanode member drain "+name
-		if m.No != c.Self() && !c.Alive(m.No) {
-			do = "wait for the failover. If there is none, hanode status shows the command that starts the services on another node"
-			if kept := keptOnlyOn(c.State(), name); len(kept) > 0 {
-				do = fmt.Sprintf("bring %s back, because only it has the latest writes of %s. To continue with the older data of the excluded nodes, "+
-					"run hanode service clear %[2]s --discard %[2]s, then repeat this command", name, kept[0])
-			}
-			if unfenced := c.State().WhyNotRemovable(m); unfenced != "" {
-				why, do = why+". "+unfenced, "hanode fence status"
-			}
-		}
-		return api.Refusal(refused, why, do)
-	}
-	if unfenced := c.State().WhyNotRemovable(m); !first && unfenced != "" {
-		return api.Refusal(refused, unfenced, "hanode fence status")
-	}
-	var alive cluster.MemberSet
-	rest := c.State().Group.Voters().Without(m.No)
-	for _, n := range rest.List() {
-		if n == c.Self() || c.Alive(n) {
-			alive = alive.With(n)
-		}
-	}
-	if alive == rest && !c.State().Group.Majority(alive) {
-		return api.Refusal(refused, "the other voters have no quorum without "+name, "add another node or a witness first with hanode node add")
-	}
-	if !c.State().Group.Majority(alive) || alive.Len() < rest.Majority() {
-		return api.Refusal(refused, "the remaining reachable voters would have no quorum", "start the unreachable members first; see hanode status")
-	}
-	return nil
+	return admit.Removal(b.Cluster.Snapshot(), what, name, first)
 }
 
 func (b *Handlers) MemberRemove(ctx context.Context, r api.MemberRequest, _ api.Progress) (*api.Outcome, error) {
@@ -151,7 +115,7 @@ func (b *Handlers) MemberReplace(ctx context.Context, r api.MemberRequest, _ api
 	}
 	text := "join the new " + role + " with this token; it replaces " + r.Name
 	if r.By != "" && r.By != r.Name {
-		ignored := fmt.Sprintf("--by has no effect. To use %s instead, update the node lists in the spec, then run hanode member remove %s", r.By, r.Name)
+		ignored := fmt.Sprintf("--by has no effect. To use %s instead, update the node lists in the spec, then run %s", r.By, api.OpMemberRemove.Command(api.MemberRequest{Name: r.Name}))
 		text, removal.warnings = text+". "+ignored, append(removal.warnings, ignored)
 	}
 	if r.Plan {
@@ -229,7 +193,7 @@ func (b *Handlers) Leave(ctx context.Context, r api.LeaveRequest, p api.Progress
 func (b *Handlers) TokenCreate(ctx context.Context, r api.TokenRequest) (*api.Token, error) {
 	if r.Replace != "" {
 		removal := b.assessRemoval(ctx, "replacement", r.Replace)
-		removal.Command = "hanode member replace " + r.Replace
+		removal.Command = api.OpMemberReplace.Command(api.MemberRequest{Name: r.Replace}).String()
 		if err := removal.Check(api.Order{Discard: r.Discard}); err != nil {
 			return nil, err
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/admit"
 	"github.com/hanode/hanode/internal/daemon/inventory"
-	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/internal/daemon/status"
 	"github.com/hanode/hanode/replication/loss"
 )
@@ -34,23 +34,12 @@ func (b *Handlers) assessRemoval(ctx context.Context, what, name string) removal
 			r.warnings = append(r.warnings, warning)
 		}
 	}
-	for _, service := range keptOnlyOn(b.Cluster.Snapshot().State(), name) {
+	for _, service := range admit.KeptOnlyOn(b.Cluster.Snapshot().State(), name) {
 		r.Answers = append(r.Answers, loss.Answer{Service: service,
 			Sentence: fmt.Sprintf("the excluded nodes would start %s without the writes that %s has accepted since their exclusion", service, name)})
 		r.Remedies = append(r.Remedies, fmt.Sprintf("let an excluded node of %s reach %s again", service, name))
 	}
 	return r
-}
-
-// keptOnlyOn names the active/active services from which all nodes except one are excluded. Removing that node readmits the others.
-func keptOnlyOn(st *state.State, node string) (services []string) {
-	m := st.MemberByName(node)
-	for i := range st.Services {
-		if s := &st.Services[i]; m != nil && s.Side.Excluded != 0 && s.Lock.Eligible&^s.Side.Excluded == cluster.SetOf(m.No) {
-			services = append(services, s.Name)
-		}
-	}
-	return services
 }
 
 // stranded warns when the member is the only in-sync replica of a service. The cluster never starts
@@ -62,8 +51,8 @@ func (b *Handlers) stranded(inv *loss.Inventory, answer loss.Answer, name string
 	}
 	do := "hanode status shows the command that starts it"
 	if i := slices.IndexFunc(answer.Proof, func(node string) bool { return slices.Contains(d.Spec.Nodes, node) }); i >= 0 {
-		do = fmt.Sprintf("once %s is powered off, run hanode service start %s, then hanode force %[2]s --to %s --accept-loss --i-have-verified-off %[1]s",
-			name, inv.Service, answer.Proof[i])
+		do = fmt.Sprintf("once %s is powered off, run hanode service start %s, then %s",
+			name, inv.Service, admit.ForceCommand(inv.Service, answer.Proof[i], name))
 	}
 	return fmt.Sprintf("%s is the only in-sync replica of %s, so %[2]s will not start automatically; %s", name, inv.Service, do)
 }
@@ -112,16 +101,4 @@ func (b *Handlers) stillNamed(name string) (warnings []string) {
 	}
 	return []string{fmt.Sprintf("the spec still refers to %s (%s). hanode apply refuses it until a new %[1]s joins or you remove the name with hanode spec edit",
 		name, strings.Join(places, ", "))}
-}
-
-// servesHere reports whether a member is the active of a service that is to run at this site.
-// The last active of a service that has moved to the other site may be removed: that ends its tenure.
-func servesHere(c *snapshot.Snapshot, name string) bool {
-	st := c.State()
-	for i := range st.Services {
-		if s := &st.Services[i]; st.MemberName(s.Lock.Holder.Node) == name && s.Lock.Holder.Node != 0 && !s.Stopped && !s.Lock.Ticket.Elsewhere() {
-			return true
-		}
-	}
-	return false
 }

@@ -80,7 +80,8 @@ func (b *Handlers) Approve(ctx context.Context, r api.ApproveRequest, p api.Prog
 	case l.vacant:
 		return nil, api.Refusal(verb+" of "+r.Service+" refused", "no node is assigned to "+r.Service+", so no failover is waiting for approval", "hanode explain "+r.Service)
 	case l.alive && !l.unwell:
-		return nil, api.Refusal(verb+" of "+r.Service+" refused", fmt.Sprintf("no failover is waiting for approval, because %s is active on %s", r.Service, l.holder), "to move it now, run hanode switchover "+r.Service)
+		return nil, api.Refusal(verb+" of "+r.Service+" refused", fmt.Sprintf("no failover is waiting for approval, because %s is active on %s", r.Service, l.holder), "").
+			Offer("to move it now,", api.OpSwitchover.Command(api.MoveRequest{Service: r.Service}))
 	}
 	began := time.Now()
 	out, err := b.word(ctx, r.Order, r.Service, r.Yes, l, p)
@@ -137,7 +138,8 @@ func (b *Handlers) failoverLost(ctx context.Context, r api.MoveRequest, p api.Pr
 		return nil, true, api.Denied(fmt.Sprintf("%s is not an approver of %s (approvers: %s)", r.Who, r.Service, strings.Join(l.approvers, ", ")), "ask one of the approvers to run hanode approve "+r.Service)
 	}
 	if l.held {
-		return nil, true, api.Refusal("failover of "+r.Service+" refused", "the service is held because it reached its failover limit", "to reset the limit, run hanode service clear "+r.Service)
+		return nil, true, api.Refusal("failover of "+r.Service+" refused", "the service is held because it reached its failover limit", "").
+			Offer("to reset the limit,", api.OpService.Command(api.ServiceRequest{Action: api.ActionClear, Service: r.Service}))
 	}
 	if r.To == l.holder {
 		return nil, true, api.Refusal("failover of "+r.Service+" refused", l.holder+" is unreachable", "hanode status")
@@ -153,8 +155,8 @@ func (b *Handlers) failoverLost(ctx context.Context, r api.MoveRequest, p api.Pr
 
 // needsForce refuses the failover of a service that only force can start. It would otherwise wait until its timeout.
 func needsForce(s *api.Service) error {
-	if s == nil || s.Remedy == nil || len(s.Remedy.Command) < 2 || s.Remedy.Command[1] != "force" {
+	if s == nil || !s.Remedy.Is(api.OpForce.Operation) {
 		return nil
 	}
-	return api.Refusal("failover of "+s.Name+" refused", "no reachable node can take over safely", s.Remedy.Sentence())
+	return s.Remedy.Refusal("failover of "+s.Name+" refused", "no reachable node can take over safely")
 }

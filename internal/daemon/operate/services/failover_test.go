@@ -31,7 +31,7 @@ func TestFailover(t *testing.T) {
 	try("held", r, `refused~failover limit`, bLost, Held("db"))
 	try("to the lost node", moveTo(Alice, "b"), `refused~b is unreachable`, bLost)
 	try("needs force", r, `refused~take over safely`, bLost,
-		func(e *Env) { e.Reporter.Remedy = &api.Remedy{Command: []string{"hanode", "force"}} })
+		func(e *Env) { e.Reporter.Remedy = &api.Remedy{Command: []string{"hanode", "force", "db"}} })
 	try("commit", r, `no-quorum~injected`, bLost, FailCommit(1))
 }
 

@@ -14,9 +14,9 @@ import (
 	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/human"
+	"github.com/hanode/hanode/internal/daemon/admit"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/inventory"
-	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/replication/loss"
 )
 
@@ -31,51 +31,23 @@ func (b *Handlers) Force(ctx context.Context, r api.ForceRequest, _ api.Progress
 			return nil, err
 		}
 	}
-	what := fmt.Sprintf("forced failover of %s to %s refused", r.Service, r.To)
-	c := b.Cluster.Detail(r.Service)
-	s, to := c.State().ServiceByName(r.Service), c.State().MemberByName(r.To)
-	switch {
-	case s == nil || to == nil:
-		return nil, api.Errorf(api.CodeUsage, "service %s or node %s does not exist; hanode status lists the services and nodes", r.Service, r.To)
-	case s.Lock.Holder.Node != 0 && s.Lock.Holder.Node != to.No && (c.Alive(s.Lock.Holder.Node) || s.Lock.Holder.Node == c.Self()):
-		holder := c.State().MemberName(s.Lock.Holder.Node)
-		if !s.Stopped && !serves(c, s) {
-			return nil, api.Refusal(what, holder+" is reachable, so it may still resume the service",
-				"follow the remedy in hanode status. If "+holder+" cannot be repaired, power it off and repeat this command on "+r.To)
-		}
-		return nil, api.Refusal(what, holder+" is active and reachable, so there is no need to force a failover", "hanode switchover "+r.Service+" --to "+r.To)
-	case s.Lock.AwaitsFence(to.No):
-		unclean := c.State().MemberName(s.Lock.Unclean.Node)
-		return nil, api.Refusal(what, "the service requires fencing, and "+unclean+" is not confirmed to be off", "power "+unclean+" off, then run hanode fence confirm "+unclean)
-	case s.Lock.Holder.Node == to.No && serves(c, s):
-		return nil, api.Refusal(what, r.To+" is already running the service", "hanode status")
-	case to.No != c.Self() && !c.Alive(to.No):
-		return nil, api.Refusal(what, r.To+" is unreachable. It could not run the service, and forcing it would invalidate all other replicas", "start "+r.To+", or choose a node that hanode status shows as up")
+	c := b.Cluster.Detail(r.Service) // before the inventory, so that the log refuses the grant if the service has moved since
+	inv := b.Replicas.Inventory(ctx, r.Service)
+	cmd, err := admit.Force(c, inv, r)
+	if err != nil {
+		return nil, err
 	}
+	what, s := admit.ForceRefused(r), c.State().ServiceByName(r.Service)
 	var old string // "": no node holds the service
 	if s.Lock.Holder.Node != 0 {
 		old = c.State().MemberName(s.Lock.Holder.Node)
 	}
-	cmd := &state.ForceGrant{Service: s.No, Loses: r.Loses.Text}
-	cmd.Grant = lock.Grant{Epoch: s.Lock.Epoch, To: lock.Holder{Node: to.No, Inc: c.State().Group.Admission(to.No).Inc}, TTL: c.State().Timing().TTL}
-	cmd.Off = old == "" || old == r.To || slices.Contains(r.VerifiedOff, old) // nobody but the target has the lease: it may take up what it has refused
-	risk := forceRisk(c.State(), s, to.No, time.Now())
-	inv := b.Replicas.Inventory(ctx, r.Service)
-	if target := inv.Find(r.To); s.AwaitsFirstStart() && target != nil && !target.HasData {
-		return nil, api.Refusal(what, r.To+" has no usable data of the service", "run hanode service start "+r.Service+", which says how to provide any missing files")
-	}
-	if look, _ := c.Look(s.No); look.Facts != nil && look.Facts.Reports[to.No].Replica == cluster.ReplicaFailed {
-		if target := inv.Find(r.To); target != nil && !target.Reachable {
-			return nil, api.Refusal(what, r.To+" cannot open its replica, and forcing it would invalidate all other replicas. "+target.Why,
-				"mount or repair its disk, or choose another node")
-		}
-	}
-	plan := forcePlan(&r, old, risk, inv)
+	plan := forcePlan(&r, old, forceRisk(c.State(), s, cmd.To.Node, time.Now()), inv)
 	if r.Plan {
 		return &api.Outcome{Service: r.Service, Plan: b.Commits.Based(plan)}, nil
 	}
 	if cmd.Off && !r.AcceptLoss {
-		return nil, api.Refusal(what, "the potential data loss was not accepted", "hanode force "+r.Service+" --to "+r.To+" --accept-loss")
+		return nil, api.Refusal(what, "the potential data loss was not accepted", "").Offer("to accept it,", admit.ForceCommand(r.Service, r.To, old))
 	}
 	if !cmd.Off {
 		return nil, api.Refusal(what, "you have not confirmed that "+old+" is powered off", "make sure that it is powered off, then confirm this at the prompt or with --accept-loss and --i-have-verified-off")
@@ -145,28 +117,17 @@ func forcePlan(r *api.ForceRequest, old string, logged api.Risk, inv loss.Invent
 	}
 	plan.Risk.Text = cmp.Or(strings.Join(notes, "; "), plan.Risk.Text)
 	if target := inv.Find(r.To); target != nil && target.Distrusted != "" {
-		plan.Warnings = append(plan.Warnings, "the replica on "+r.To+" may be damaged, because "+target.Distrusted)
+		plan.Warnings = append(plan.Warnings, "the replica on "+r.To+" may be damaged, because "+target.Distrusted+
+			". The service continues without the data of the other replicas, but they stay unchanged until you discard them")
 	}
 	if k := p.Newer; k != nil {
-		instead := fmt.Sprintf("hanode site switchover %s --to %s --accept-loss", r.Service, k.Site)
+		instead := api.OpSiteSwitchover.Command(api.SiteMoveRequest{Service: r.Service, To: k.Site, AcceptLoss: true})
 		if k.Site == p.Target.Site {
-			if instead = fmt.Sprintf("hanode force %s --to %s --accept-loss", r.Service, k.Node); old != "" && old != k.Node {
-				instead += " --i-have-verified-off " + old
-			}
+			instead = admit.ForceCommand(r.Service, k.Node, old)
 		}
-		plan.Warnings = append(plan.Warnings, p.NewerNote("run this instead: "+instead))
+		plan.Warnings = append(plan.Warnings, p.NewerNote("run this instead: "+instead.String()))
 	}
 	return plan
-}
-
-// serves says whether the active does what it should.
-func serves(c *snapshot.Detail, s *state.Service) bool {
-	look, _ := c.Look(s.No)
-	if look.Facts == nil {
-		return false
-	}
-	r := look.Facts.Reports[s.Lock.Holder.Node]
-	return r.Serving && !r.Unhealthy && !look.Facts.Released
 }
 
 // forceRisk says what a forced grant may lose. How much that is only the old active could say, and it cannot be asked: the log knows no more than since when

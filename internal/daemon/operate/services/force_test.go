@@ -57,7 +57,7 @@ func TestThePlanOfForceNamesANewerReplica(t *testing.T) {
 		instead      string
 	}{
 		{"at the other site", "a", replica("lyon", "c", 90), api.RiskLost, "hanode site switchover db --to lyon --accept-loss"},
-		{"at this site", "a", replica("paris", "c", 90), api.RiskLost, "hanode force db --to c --accept-loss --i-have-verified-off a"},
+		{"at this site", "a", replica("paris", "c", 90), api.RiskLost, "hanode force db --to c --accept-loss --i-have-verified-off=a"},
 		{"no holder", "", replica("paris", "c", 90), api.RiskLost, "hanode force db --to c --accept-loss"},
 		{"an older one", "a", replica("lyon", "c", 20), "unknown", ""},
 		{"an unreachable one", "a", loss.Replica{Site: "lyon", Node: "c"}, "unknown", ""},

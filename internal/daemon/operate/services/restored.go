@@ -5,6 +5,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/admit"
 	"github.com/hanode/hanode/internal/daemon/commit"
 )
 
@@ -28,12 +30,13 @@ func (b *Handlers) checkRestored(ctx context.Context, service string) error {
 		}
 		do := "start the service when " + node + " has opened its data (hanode volume status " + service + ")"
 		if !b.Peers.IsHeard(node) && node != b.Self {
-			do += ". If that node is lost, run hanode member replace " + node + ", and provide the files on its replacement"
+			do += ". If that node is lost, run " + api.OpMemberReplace.Command(api.MemberRequest{Name: node}).String() + ", and provide the files on its replacement"
 		}
+		refusal := api.Refusal("start of "+service+" refused", cmp.Or(first.Why, node+" is unreachable"), do)
 		if newest := inv.Newest(); newest != nil && newest.HasData && newest.Site == first.Site {
-			do += ". To use the replica on " + newest.Node + " instead, first run hanode force " + service + " --to " + newest.Node + " --accept-loss"
+			refusal.Offer("to use the replica on "+newest.Node+" instead, first", admit.ForceCommand(service, newest.Node, ""))
 		}
-		return nil, commit.Passing(commit.Refused("start of "+service+" refused", cmp.Or(first.Why, node+" is unreachable"), do), "the data on "+node, openWait)
+		return nil, commit.Passing(refusal, "the data on "+node, openWait)
 	})
 	return err
 }

@@ -49,7 +49,8 @@ func (m *siteMove) askHolder(ctx context.Context) (*api.Outcome, error) {
 	if m.r.AcceptLoss {
 		if old := withoutAcceptLoss(m.survey(ctx), m.s); len(old) > 0 {
 			return nil, api.Refusal(m.what()+" refused", fmt.Sprintf("%s at %s runs an older version that does not support --accept-loss", strings.Join(old, " and "), m.s.Holder),
-				fmt.Sprintf("upgrade hanode there and repeat the command. Alternatively, stop hanode on all nodes of %s, then run hanode site failover %s --i-have-verified-off=%[1]s", m.s.Holder, m.s.Name))
+				fmt.Sprintf("upgrade hanode there and repeat the command. Alternatively, stop hanode on all nodes of %s, then run %s", m.s.Holder,
+					api.OpSiteFailover.Command(api.SiteMoveRequest{Service: m.s.Name, VerifiedOff: []string{m.s.Holder}})))
 		}
 	}
 	asking, cancel := context.WithTimeout(ctx, unlimitedCall)
@@ -63,8 +64,8 @@ func (m *siteMove) askHolder(ctx context.Context) (*api.Outcome, error) {
 	relaying.Wait()
 	switch {
 	case errors.Is(err, site.ErrUnreached):
-		return nil, &api.Error{Code: api.CodeUnreachable, What: m.what() + " did not complete", Why: m.s.Holder + " owns the service and is unreachable",
-			Do: fmt.Sprintf("check hanode site status. If %s is lost, run hanode site failover %s --plan", m.s.Holder, m.s.Name)}
+		lost := &api.Error{Code: api.CodeUnreachable, What: m.what() + " did not complete", Why: m.s.Holder + " owns the service and is unreachable", Do: "check hanode site status"}
+		return nil, lost.Offer("if "+m.s.Holder+" is lost,", api.OpSiteFailover.Command(api.SiteMoveRequest{Service: m.s.Name}).DryRun())
 	case err != nil && m.survey(ctx).LacksQuorum(m.s.Holder):
 		return nil, &api.Error{Code: api.CodeNoQuorum, What: m.what() + " refused", Why: m.s.Holder + " owns the service and has no quorum",
 			Do: "run hanode status at " + m.s.Holder + ", and bring its unreachable members back online"}

@@ -24,10 +24,14 @@ func startSteps(u survey.Unit, heirs []*api.SiteCopy, how string) (steps []api.S
 	return steps
 }
 
+func changesSite(r *api.Remedy) bool {
+	return r.Is(api.OpSiteSwitchover.Operation, api.OpSiteFailover.Operation, api.OpSiteClaim.Operation)
+}
+
 // widen turns the remedy for one member into that for its group, if it is a site command. Such a remedy promises no loss
 // only if no other member has data.
 func widen(u survey.Unit, sv *snapshot.Shared, r *api.Remedy) *api.Remedy {
-	if r == nil || len(r.Command) < 2 || r.Command[1] != "site" {
+	if !changesSite(r) {
 		return r
 	}
 	wide := *r
@@ -59,9 +63,9 @@ func reunite(s survey.Views, shared []snapshot.Shared, sv *snapshot.Shared) *api
 	if !u.Divided() || len(nodes) == 0 {
 		return nil
 	}
-	return &api.Remedy{Command: []string{"hanode", "site", "switchover", group, "--to", to}, Node: nodes[0], Site: to,
-		CanLoseData: slices.ContainsFunc(u, func(m *snapshot.Shared) bool { return m.Holder != to && m.LosesMemory }),
-		Text:        fmt.Sprintf("Move the rest of group %s to %s, which owns a part of it.", group, to)}
+	r := api.OpSiteSwitchover.Command(api.SiteMoveRequest{Service: group, To: to}).On(nodes[0], to, fmt.Sprintf("Move the rest of group %s to %s, which owns a part of it.", group, to))
+	r.CanLoseData = slices.ContainsFunc(u, func(m *snapshot.Shared) bool { return m.Holder != to && m.LosesMemory })
+	return r
 }
 
 // outlooks lists the outlooks of a site's loss from best to worst.
@@ -86,7 +90,7 @@ func joinGroups(s survey.Views, shared []snapshot.Shared, views []api.SiteServic
 		if !u.Divided() {
 			if heirs, whyNot := s.Takers(u, always); heirs == nil && len(s.NodesAt(sv.Other)) > 0 {
 				v.Outlook, v.IfLost = api.OutlookDown, fmt.Sprintf("DOWN, because %s cannot take over group %s: %s", sv.Other, sv.Group, whyNot)
-				if v.Remedy != nil && v.Remedy.Site == sv.Other {
+				if changesSite(v.Remedy) && v.Remedy.Site == sv.Other {
 					v.Remedy = nil
 				}
 			}

@@ -135,7 +135,7 @@ func (b *Handlers) SiteRemove(ctx context.Context, r api.SiteRequest, _ api.Prog
 func (b *Handlers) leftShared(ctx context.Context, what string, r *api.SiteRequest) (warnings, ending []string, _ error) {
 	switch {
 	case r.Name != "" && r.GoneForGood:
-		return nil, nil, api.Errorf(api.CodeUsage, "--gone-for-good applies to a whole site and cannot be combined with --guest")
+		return nil, nil, api.Errorf(api.CodeUsage, "--permanently applies to a whole site and cannot be combined with --remote")
 	case r.Name != "":
 		return nil, nil, nil
 	}
@@ -143,7 +143,7 @@ func (b *Handlers) leftShared(ctx context.Context, what string, r *api.SiteReque
 	all := b.survey(ctx)
 	answer := all.NodesAt(r.Site)
 	if r.GoneForGood && (len(answer) > 0 || b.heardSince(r.Site, began)) {
-		return nil, nil, api.Refusal(what+" refused", r.Site+" is still reachable", "run the command without --gone-for-good")
+		return nil, nil, api.Refusal(what+" refused", r.Site+" is still reachable", "run the command without --permanently")
 	}
 	if len(answer) > 0 {
 		b.Commits.AwaitParted(ctx, func(s snapshot.Shared) bool { return s.Peer == r.Site })
@@ -155,7 +155,8 @@ func (b *Handlers) leftShared(ctx context.Context, what string, r *api.SiteReque
 		case stillThere && !hasBlock:
 			return nil, nil, api.Refusal(what+" refused", r.Site+" has not removed "+s.Name+" yet", "it does so as soon as it has a quorum; check hanode status at "+r.Site)
 		case s.State == api.SiteAway && !stillThere:
-			warnings = append(warnings, fmt.Sprintf("%s remains owned by the other site. If %s has lost its data, run hanode site failover %[1]s before you link the sites again", s.Name, r.Site))
+			warnings = append(warnings, fmt.Sprintf("%s remains owned by the other site. If %s has lost its data, run %s before you link the sites again", s.Name, r.Site,
+				api.OpSiteFailover.Command(api.SiteMoveRequest{Service: s.Name})))
 		case stillThere, r.GoneForGood && hasBlock:
 			return nil, nil, api.Refusal(what+" refused", s.Name+" is still configured for both sites", "first remove its remote block at "+s.Holder+" with hanode spec edit")
 		case r.GoneForGood:
@@ -163,7 +164,7 @@ func (b *Handlers) leftShared(ctx context.Context, what string, r *api.SiteReque
 			warnings = append(warnings, fmt.Sprintf("%s will belong to this site only. Wipe the machines of %s before they are started again", s.Name, r.Site))
 		default:
 			warnings = append(warnings, fmt.Sprintf("%s has no remote replica, and needs hanode site claim after each start of this site until you link the sites again. "+
-				"If %s never returns, remove the remote block and run hanode site remove %[2]s --gone-for-good", s.Name, r.Site))
+				"If %s never returns, remove the remote block and run %s", s.Name, r.Site, api.OpSiteRemove.Command(api.SiteRequest{Site: r.Site, GoneForGood: true})))
 		}
 	}
 	return warnings, ending, nil

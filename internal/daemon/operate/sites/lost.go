@@ -152,7 +152,8 @@ func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 	case len(away) > 0:
 		d.s = away[0]
 	case len(d.unit.In(api.SiteUnconfirmed)) > 0:
-		return nil, api.Refusal(d.what+" refused", "this site was the last owner and is waiting for confirmation from "+s.Peer, "hanode site claim "+s.Unit()+" --plan")
+		return nil, api.Refusal(d.what+" refused", "this site was the last owner and is waiting for confirmation from "+s.Peer, "the sites resolve this automatically when both are reachable and have a quorum").
+			Offer("if "+s.Peer+" is lost,", api.OpSiteClaim.Command(api.SiteMoveRequest{Service: s.Unit()}).DryRun())
 	default:
 		return alreadyAt(s, d.r.Plan), nil
 	}
@@ -220,8 +221,7 @@ func (d *declaration) chooseHeirs(away survey.Unit) (heirs []*api.SiteCopy, risk
 	for _, s := range away {
 		for _, node := range d.all.NodesAt(s.Peer) {
 			if d.all.ServiceOf(node, s.Name).State != api.SiteAway {
-				return nil, nil, api.Refusal(d.what+" refused", fmt.Sprintf("%s is not powered off: %s is reachable", s.Peer, node),
-					fmt.Sprintf("use hanode site switchover %s, which loses no data. If %s cannot run the service, add --accept-loss to that command. If it has no quorum, stop hanode on every node there and run this command again", s.Unit(), s.Peer))
+				return nil, nil, d.ownerAnswers(s, node)
 			}
 		}
 	}
@@ -239,6 +239,19 @@ func (d *declaration) chooseHeirs(away survey.Unit) (heirs []*api.SiteCopy, risk
 		risks = append(risks, risk)
 	}
 	return heirs, risks, nil
+}
+
+// ownerAnswers refuses to take a service from a site whose node is reachable.
+func (d *declaration) ownerAnswers(s *snapshot.Shared, node string) error {
+	what, why := d.what+" refused", fmt.Sprintf("%s is not powered off: %s is reachable", s.Peer, node)
+	outlook := outlookOf(d.all, s, 0)
+	if r := remedyFor(d.all, s, &outlook, d.peerFactsOf(s)); r != nil && (s.Group == "" || r.CanLoseData) {
+		return r.Refusal(what, why)
+	}
+	if _, found := d.all.HolderView(s); d.all.LacksQuorum(s.Peer) || !found && d.all.ServiceOf(node, s.Name).Name == "" {
+		return api.Refusal(what, why, "restore the quorum at "+s.Peer+", or stop hanode on every node there and run this command again")
+	}
+	return api.Refusal(what, why, "").Offer("to move it without data loss,", api.OpSiteSwitchover.Command(api.SiteMoveRequest{Service: s.Unit()}))
 }
 
 // placementWarnings names a service that will not start. The failover is not refused, because the rest of its group may run.
@@ -302,7 +315,8 @@ func (d *declaration) claim(ctx context.Context) (*api.Outcome, error) {
 	case s.State == api.SiteAway && d.r.ConcededTerm != "" && len(answer) == 0: // the release has not arrived
 		return d.failover(ctx)
 	case s.State == api.SiteAway && !d.r.All:
-		return nil, api.Refusal(d.what+" refused", s.Peer+" owns the service", "if "+s.Peer+" is lost, run hanode site failover "+s.Name+" --plan. If "+getCode)
+		return nil, api.Refusal(d.what+" refused", s.Peer+" owns the service", "if "+getCode).
+			Offer("if "+s.Peer+" is lost,", api.OpSiteFailover.Command(api.SiteMoveRequest{Service: s.Name}).DryRun())
 	case s.State != api.SiteUnconfirmed:
 		return alreadyAt(s, d.r.Plan), nil
 	case len(answer) > 0:

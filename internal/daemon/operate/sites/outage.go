@@ -15,11 +15,13 @@ import (
 type peerFacts struct {
 	arbiterSilent bool // the sites have an arbiter and it does not answer, so a declaration has to name it too
 	rolledBack    bool // the holding site was restored from a snapshot, and the other site will not confirm it
+	unreported    bool // the last report of the other site omits the service
 }
 
 func (b *Handlers) peerFactsOf(sv *snapshot.Shared) peerFacts {
 	visit := b.Sites.Visit(sv.Peer)
 	f := peerFacts{rolledBack: slices.Contains(visit.RolledBack, sv.Name) || slices.Contains(visit.Distrusts, sv.Name)}
+	f.unreported = len(visit.Told.Nodes) > 0 && visit.Told.Block(sv.Name) == nil
 	if sv.Arbitrated {
 		heard := b.Tickets.Standing(sv.Name).ArbiterHeard
 		f.arbiterSilent = heard < 0 || heard > peers.SilentAfter
@@ -37,6 +39,10 @@ func remedyFor(s survey.Views, sv *snapshot.Shared, v *api.SiteService, f peerFa
 		return nil
 	case silent && sv.State == api.SiteAway:
 		return failoverRemedy(s, sv, v, f, "If "+sv.Holder+" is lost, make sure that all its nodes are powered off.")
+	case forgotten(s, sv, f):
+		manual := &api.SiteService{}
+		return failoverRemedy(s, sv, manual, f, fmt.Sprintf("%s no longer knows %s, as after a restore from an older backup or snapshot. "+
+			"Stop hanode on all its nodes until this command has finished, which also interrupts the services there.", sv.Holder, sv.Name))
 	case v.Unheld:
 	case v.Serving == nil || v.Serving.Protection != api.Down:
 		return nil
@@ -50,6 +56,12 @@ func remedyFor(s survey.Views, sv *snapshot.Shared, v *api.SiteService, f peerFa
 	return withWarnings(s, sv, wayForward(s, sv))
 }
 
+// forgotten reports whether the site that owns a service answers, and does not have the service.
+func forgotten(s survey.Views, sv *snapshot.Shared, f peerFacts) bool {
+	nodes := s.NodesAt(sv.Peer)
+	return f.unreported && sv.State == api.SiteAway && len(nodes) > 0 && !slices.ContainsFunc(nodes, func(node string) bool { return s.ServiceOf(node, sv.Name).Name != "" })
+}
+
 // withWarnings adds to a remedy which nodes have to be off, and names a newer replica that it cannot use.
 func withWarnings(s survey.Views, sv *snapshot.Shared, r *api.Remedy) *api.Remedy {
 	if r == nil {
@@ -57,6 +69,9 @@ func withWarnings(s survey.Views, sv *snapshot.Shared, r *api.Remedy) *api.Remed
 	}
 	if len(r.VerifyOff) > 0 {
 		r.Text = fmt.Sprintf("Make sure that %s is powered off. %s", strings.Join(r.VerifyOff, " and "), r.Text)
+	}
+	if holder, found := s.HolderView(sv); found && r.CanLoseData && len(holder.Lock.Unlisted) > 0 {
+		r.Text = fmt.Sprintf("First add %s to the nodes of %s again (hanode spec edit), because its replica was in sync. As a last resort: %s", holder.Lock.Unlisted[0], sv.Name, r.Text)
 	}
 	used := s.CopyOf(r.Node, sv.Name, r.Node)
 	for _, k := range s.Spares(sv) {
@@ -71,7 +86,7 @@ func withWarnings(s survey.Views, sv *snapshot.Shared, r *api.Remedy) *api.Remed
 // whileUnconfirmed is the remedy for a holding site that waits for the other site's confirmation.
 func whileUnconfirmed(s survey.Views, sv *snapshot.Shared, v *api.SiteService, f peerFacts) *api.Remedy {
 	if !hasQuorum(s, sv.Other) {
-		r := declare("claim", sv, v.Serving.Node, sv.Holder, sv.Other, f)
+		r := declare(api.OpSiteClaim, sv, v.Serving.Node, sv.Holder, sv.Other, f)
 		r.Text = fmt.Sprintf("If %s cannot be brought back, make sure that all its nodes are powered off. Then start %s at %s. If %[1]s has run the service in the meantime, those writes will be missing.", sv.Other, sv.Name, sv.Holder)
 		return r
 	}
@@ -79,7 +94,7 @@ func whileUnconfirmed(s survey.Views, sv *snapshot.Shared, v *api.SiteService, f
 	if !f.rolledBack || heir == nil {
 		return nil
 	}
-	r := remedyOn(heir, true, "site", "switchover", sv.Name, "--to", sv.Other, "--accept-loss")
+	r := remedyOn(heir, true, api.OpSiteSwitchover.Command(api.SiteMoveRequest{Service: sv.Name, To: sv.Other, AcceptLoss: true}))
 	r.Text = sv.Holder + " was restored to an earlier state. " + r.Text
 	return r
 }
@@ -92,10 +107,13 @@ func hasQuorum(s survey.Views, site string) bool {
 // failoverRemedy takes a service from its holder. It is nil while an automatic takeover is expected.
 func failoverRemedy(s survey.Views, sv *snapshot.Shared, v *api.SiteService, f peerFacts, first string) *api.Remedy {
 	heir, _ := s.Taker(sv, true)
+	if r := unbarFirst(s, sv, heir); r != nil {
+		return r
+	}
 	if heir == nil || v.Failover == "automatic" && v.NotAutomatic == "" {
 		return nil
 	}
-	r := declare("failover", sv, heir.Node, sv.Other, sv.Holder, f)
+	r := declare(api.OpSiteFailover, sv, heir.Node, sv.Other, sv.Holder, f)
 	r.Text = fmt.Sprintf("%s Then start %s from the replica on %s. The newest writes may be lost: add --plan to see how many.", first, sv.Name, heir.Node)
 	if sv.Group != "" || sv.NoVolumes {
 		r.Text = fmt.Sprintf("%s Then start %s at %s. Add --plan to see the potential data loss.", first, survey.Subject(sv), sv.Other)
@@ -131,11 +149,10 @@ func withoutQuorum(s survey.Views, sv *snapshot.Shared, v *api.SiteService, f pe
 }
 
 // declare is a site command that is run on node at site, and declares the site off as powered off.
-func declare(verb string, sv *snapshot.Shared, node, site, off string, f peerFacts) *api.Remedy {
+func declare(op api.Op[api.SiteMoveRequest, *api.Outcome], sv *snapshot.Shared, node, site, off string, f peerFacts) *api.Remedy {
 	parties := []string{off}
 	if f.arbiterSilent {
 		parties = append(parties, arbiterParty)
 	}
-	return &api.Remedy{Command: []string{"hanode", "site", verb, sv.Unit(), "--i-have-verified-off=" + strings.Join(parties, ",")},
-		Node: node, Site: site, CanLoseData: true, VerifyOff: parties}
+	return op.Command(api.SiteMoveRequest{Service: sv.Unit(), VerifiedOff: parties}).On(node, site, "")
 }

@@ -1,12 +1,17 @@
 package sites
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
+	"time"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/admit"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/internal/daemon/survey"
+	"github.com/hanode/hanode/replication/loss"
 )
 
 // wayForward names the command that starts a service while both of its sites answer. It returns nil
@@ -28,17 +33,17 @@ func wayForward(s survey.Views, sv *snapshot.Shared) *api.Remedy {
 	lossless := remote != nil && s.Complete(sv, remote)
 	mayForce := local != nil && (!l.LastActiveUp || l.LastActive == local.Node)
 	mayMove := remote != nil && (!l.Sticky || l.LastActiveUp || l.LastActive == "")
-	switch {
-	case mayForce && (!mayMove || !lossless && survey.PositionOf(local).Compare(survey.PositionOf(remote)) > 0):
-		r := remedyOn(local, true, "force", sv.Name, "--to", local.Node, "--accept-loss")
-		if l.LastActive != "" && l.LastActive != local.Node {
-			r.Command, r.VerifyOff = append(r.Command, "--i-have-verified-off="+l.LastActive), []string{l.LastActive}
-		}
-		return r
+	move := api.SiteMoveRequest{Service: sv.Name, To: sv.Other, AcceptLoss: !lossless}
+	if mayForce && (!mayMove || !lossless && preferable(local, remote)) {
+		return cmp.Or(unbarFirst(s, sv, local), remedyOn(local, true, admit.ForceCommand(sv.Name, local.Node, l.LastActive)))
+	}
+	switch first := unbarFirst(s, sv, remote); {
 	case mayMove && lossless:
-		return remedyOn(remote, len(sv.Spec.Memories) > 0, "site", "switchover", sv.Name, "--to", sv.Other)
+		return remedyOn(remote, len(sv.Spec.Memories) > 0, api.OpSiteSwitchover.Command(move))
+	case first != nil:
+		return first
 	case mayMove:
-		r := remedyOn(remote, true, "site", "switchover", sv.Name, "--to", sv.Other, "--accept-loss")
+		r := remedyOn(remote, true, api.OpSiteSwitchover.Command(move))
 		knowsFlag := func(node string) bool { return s.ServiceOf(node, sv.Name).Lock != nil }
 		if i := slices.IndexFunc(s.NodesAt(sv.Holder), knowsFlag); i >= 0 && !knowsFlag(remote.Node) { // it runs an older version
 			r.Node, r.Site = s.NodesAt(sv.Holder)[i], sv.Holder
@@ -46,6 +51,28 @@ func wayForward(s survey.Views, sv *snapshot.Shared) *api.Remedy {
 		return r
 	}
 	return nil
+}
+
+// preferable reports whether k is a better start than other. An intact replica comes before one that was changed outside hanode.
+func preferable(k, other *api.SiteCopy) bool {
+	if k.Distrusted != other.Distrusted {
+		return other.Distrusted
+	}
+	return survey.PositionOf(k).Compare(survey.PositionOf(other)) > 0
+}
+
+// unbarFirst returns the command that makes a better remote replica than best available. best may be nil.
+func unbarFirst(s survey.Views, sv *snapshot.Shared, best *api.SiteCopy) (first *api.Remedy) {
+	for _, k := range s.Spares(sv) {
+		l := s.ServiceOf(k.Node, sv.Name).Lock
+		if l == nil || l.Unbar == nil || k.State == "resync" || k.State == "unknown" || best != nil && !preferable(&k, best) {
+			continue
+		}
+		r := *l.Unbar
+		r.Site, r.Text = k.Site, fmt.Sprintf("%s is the best node to take over %s if %s cannot run it, but %s. After this command, hanode status shows the next step.", k.Node, sv.Name, sv.Holder, r.Text)
+		best, first = &k, &r
+	}
+	return first
 }
 
 // takeUnheld chooses the site that takes a service after a release that its heir has not taken.
@@ -59,14 +86,32 @@ func takeUnheld(s survey.Views, sv *snapshot.Shared) *api.Remedy {
 	if k == nil {
 		return nil
 	}
-	return remedyOn(k, !s.Complete(sv, k) || len(sv.Spec.Memories) > 0, "site", "failover", sv.Name)
+	return remedyOn(k, !s.Complete(sv, k) || len(sv.Spec.Memories) > 0, api.OpSiteFailover.Command(api.SiteMoveRequest{Service: sv.Name}))
 }
 
-func remedyOn(k *api.SiteCopy, canLose bool, args ...string) *api.Remedy {
-	r := &api.Remedy{Command: append([]string{"hanode"}, args...), Node: k.Node, Site: k.Site, CanLoseData: canLose,
-		Text: fmt.Sprintf("Start %s at %s from the replica on %s. It has every acknowledged write.", k.Service, k.Site, k.Node)}
+func remedyOn(k *api.SiteCopy, canLose bool, c api.Command) *api.Remedy {
+	r := c.On(k.Node, k.Site, fmt.Sprintf("Start %s at %s from the replica on %s. It has every acknowledged write.", k.Service, k.Site, k.Node))
+	r.CanLoseData = canLose
 	if canLose {
 		r.Text = fmt.Sprintf("Start %s at %s from the replica on %s. Data may be lost: add --plan to see how much.", k.Service, k.Site, k.Node)
 	}
+	if k.Distrusted {
+		r.Text += " That replica was changed outside hanode, so inspect its files first."
+	}
 	return r
+}
+
+// whyRefused runs the checks of the handler for a forced failover or a site failover that this site would carry out.
+func (b *Handlers) whyRefused(s survey.Views, shared []snapshot.Shared, sv *snapshot.Shared, r *api.Remedy) error {
+	switch away := sv.State == api.SiteAway; {
+	case !away && r.Is(api.OpForce.Operation):
+		return admit.ForceRemedy(b.Cluster.Detail(sv.Name), loss.Inventory{}, r) // the survey has examined the replica
+	case away && r.Is(api.OpSiteFailover.Operation) && r.Site != sv.Peer:
+		left := maps.Clone(s)
+		maps.DeleteFunc(left, func(_ string, view *api.SiteStatus) bool { return slices.Contains(r.VerifyOff, view.Site) })
+		d := &declaration{Handlers: b, r: new(api.SiteMoveRequest), all: left, began: time.Now()}
+		_, _, err := d.chooseHeirs(survey.UnitOf(shared, sv).In(api.SiteAway))
+		return err
+	}
+	return nil
 }

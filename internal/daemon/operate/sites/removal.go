@@ -21,7 +21,7 @@ func (b *Handlers) mayForget(what, site, node string) error {
 		return api.Errorf(api.CodeNotFound, "%s has no node %s; see hanode site status", site, node)
 	case len(guests) == 1:
 		return api.Refusal(what+" refused", fmt.Sprintf("%s is the only linked node of %s, so removing it would break the link", node, site),
-			fmt.Sprintf("if %s was rebuilt or lost, run hanode site remove %s, and link the sites again with hanode site invite %[2]s", node, site))
+			fmt.Sprintf("if %s was rebuilt or lost, run %s, and link the sites again with hanode site invite %s", node, api.OpSiteRemove.Command(api.SiteRequest{Site: site}), site))
 	}
 	return nil
 }
@@ -50,6 +50,9 @@ func (b *Handlers) assessRemoval(ctx context.Context, what string, r *api.SiteRe
 			action.Nodes = inv.NodesAt(r.Site)
 		}
 		answer := loss.Assess(inv, action)
+		if s.Spec != nil && !s.Spec.HasData() && !answer.Safe() {
+			answer.Sentence = fmt.Sprintf("%s has no volumes in the spec of this site, but %s may own it and have a newer spec", s.Name, r.Site)
+		}
 		switch here := s.State == api.SiteHere; {
 		case inv.Find(action.Nodes[0]) == nil:
 		case here || r.Name != "" || answer.Safe():
@@ -57,9 +60,9 @@ func (b *Handlers) assessRemoval(ctx context.Context, what string, r *api.SiteRe
 		case !r.GoneForGood:
 			reversible = append(reversible, answer)
 		case s.State == api.SiteAway:
-			g.Answers, g.Remedies = append(g.Answers, answer), append(g.Remedies, "take the service over first: hanode site failover "+s.Name)
+			g.Answers, g.Remedies = append(g.Answers, answer), append(g.Remedies, "take the service over first: "+api.OpSiteFailover.Command(api.SiteMoveRequest{Service: s.Name}).String())
 		default:
-			g.Answers, g.Remedies = append(g.Answers, answer), append(g.Remedies, "first confirm that this site owns the service: hanode site claim "+s.Name)
+			g.Answers, g.Remedies = append(g.Answers, answer), append(g.Remedies, "first confirm that this site owns the service: "+api.OpSiteClaim.Command(api.SiteMoveRequest{Service: s.Name}).String())
 		}
 		switch archives, err := b.Points.Archives(ctx, s.Name); {
 		case err != nil: // the service has no rewind block

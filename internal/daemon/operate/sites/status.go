@@ -86,7 +86,7 @@ func (b *Handlers) siteLinks(guests []state.Guest) (links []api.SiteLink) {
 		calls, answers := l.HeardMs >= 0 && l.HeardMs.D() < peers.SilentAfter, slices.Contains(v.Connected, g.Name)
 		switch {
 		case v.Out:
-			l.State, l.Why = "removed", fmt.Sprintf("%s has removed the link; run hanode site remove %[1]s", g.Site)
+			l.State, l.Why = "removed", fmt.Sprintf("%s has removed the link; run %s", g.Site, api.OpSiteRemove.Command(api.SiteRequest{Site: g.Site}))
 		case calls && answers:
 			l.State = "connected"
 		case calls:
@@ -125,6 +125,7 @@ func (b *Handlers) ownCopy(ctx context.Context, s *snapshot.Shared, own string) 
 	out.Position = api.Position{Epoch: uint64(st.Pos.Epoch), Generation: uint64(st.Pos.Gen), Sequence: st.Pos.Seq}
 	out.LagOps, out.LagBytes, out.Why, out.Fed = st.LacksOps, st.LacksBytes, st.Unreached, st.Fed
 	out.Unable = cmp.Or(s.Barred, run.WhyUnready(), st.WhyNot)
+	out.Distrusted = st.Distrusted
 	if st.AgeKnown {
 		out.AgeMs = api.Ms(st.Age)
 	}
@@ -229,6 +230,9 @@ func (b *Handlers) bothSitesFor(ctx context.Context, claimant ticket.RunID) *api
 		out.Copies = append(out.Copies, all.Spares(&s)...)
 		v := outlookOf(all, &s, time.Since(b.Sites.Visit(s.Peer).Heard))
 		v.Remedy = remedyFor(all, &s, &v, b.peerFactsOf(&s))
+		if err := b.whyRefused(all, shared, &s, v.Remedy); err != nil {
+			v.Remedy, v.Notes = nil, append(v.Notes, "it cannot be started on "+v.Remedy.Node+" yet, because "+api.AsError(err).Why)
+		}
 		out.Services = append(out.Services, v)
 		if next := nextFor(all, &s); next != "" && !slices.Contains(out.Next, next) {
 			out.Next = append(out.Next, next)
@@ -284,7 +288,7 @@ func outlookOf(s survey.Views, sv *snapshot.Shared, peerSilent time.Duration) ap
 	if len(s.NodesAt(sv.Holder)) == 0 { // max_loss does not count the time since the holder fell silent
 		lag -= peerSilent
 	}
-	switch order := fmt.Sprintf("down until \"hanode site failover %s\" at %s", sv.Unit(), sv.Other); {
+	switch order := fmt.Sprintf("down until \"%s\" at %s", api.OpSiteFailover.Command(api.SiteMoveRequest{Service: sv.Unit()}), sv.Other); {
 	case len(s.NodesAt(sv.Other)) == 0:
 		out.Outlook, out.IfLost = api.OutlookUnknown, "unknown, because "+sv.Other+" is unreachable"
 	case heir == nil:
@@ -324,11 +328,11 @@ func nextFor(s survey.Views, sv *snapshot.Shared) string {
 	heir, _ := s.Taker(sv, false)
 	switch silent := len(s.NodesAt(sv.Peer)) == 0; {
 	case silent && sv.State == api.SiteAway, s.Unheld(sv):
-		return "hanode site failover " + sv.Unit() + " --plan"
+		return api.OpSiteFailover.Command(api.SiteMoveRequest{Service: sv.Unit()}).DryRun().String()
 	case silent && sv.State == api.SiteUnconfirmed:
-		return "hanode site claim " + sv.Unit() + " --plan"
+		return api.OpSiteClaim.Command(api.SiteMoveRequest{Service: sv.Unit()}).DryRun().String()
 	case silent && sv.Remote.Site == "":
-		return "hanode site remove " + sv.Peer + " --plan"
+		return api.OpSiteRemove.Command(api.SiteRequest{Site: sv.Peer}).DryRun().String()
 	case !silent && heir != nil && sv.Holder != sv.Home && s.ActiveOf(sv) != "":
 		return "hanode site failback " + sv.Unit() + " --plan"
 	}

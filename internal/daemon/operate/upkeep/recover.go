@@ -12,13 +12,11 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/human"
+	"github.com/hanode/hanode/internal/daemon/admit"
 	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/membership"
 	"github.com/hanode/hanode/replication/loss"
 )
-
-// quorumLostFor is how long a majority must not have been heard before the cluster may be forked: a network or a machine that comes back is the better way.
-const quorumLostFor = 60 * time.Second
 
 // Recover forks the cluster to this node. If another member lives, two clusters serve, and what one of them writes will be set aside: that is the operator's risk, who has
 // said that all others are off. What this node itself can see of that it checks.
@@ -46,15 +44,8 @@ func (b *Handlers) Recover(ctx context.Context, r api.RecoverRequest, _ api.Prog
 		return nil, err
 	}
 	joined := c.Joined()
-	lost := c.QuorumLost()
-	heard, total, needed, ok := c.Quorum()
-	switch {
-	case ok:
-		return nil, api.Refusal(what, fmt.Sprintf("the cluster has a quorum (%d of %d voters are reachable, %d are needed)", heard, total, needed),
-			"see hanode status. To promote a replica that is not in sync, run hanode force SERVICE --to NODE")
-	case lost < quorumLostFor:
-		return nil, api.Refusal(what, fmt.Sprintf("this node lost the quorum only %s ago. recover waits %s in case a member returns", human.Duration(lost.Round(time.Second)), human.Duration(quorumLostFor)),
-			fmt.Sprintf("wait %s, and try to bring the other members back in the meantime", human.Duration((quorumLostFor-lost).Round(time.Second))))
+	if err := admit.Recover(c); err != nil {
+		return nil, err
 	}
 	for i := range st.Members {
 		m := &st.Members[i]
@@ -113,7 +104,8 @@ func (b *Handlers) Recover(ctx context.Context, r api.RecoverRequest, _ api.Prog
 		return &api.Outcome{Plan: plan, OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond)}, nil
 	}
 	if len(missing) > 0 {
-		return nil, api.Refusal(what, "you have not confirmed that these members are powered off: "+strings.Join(missing, ", "), "make sure that they are, then run hanode recover --keep "+r.Keep+" --i-have-verified-off="+strings.Join(others, ","))
+		return nil, api.Refusal(what, "you have not confirmed that these members are powered off: "+strings.Join(missing, ", "), "").
+			Offer("make sure that they are, then", api.OpRecover.Command(api.RecoverRequest{Keep: r.Keep, VerifiedOff: others}))
 	}
 	id, err := b.RequestRecovery(others, r.Who, r.Reason)
 	if err != nil {
@@ -149,8 +141,8 @@ func (b *Handlers) examineReplicas(ctx context.Context, services []string) (_ ap
 		p := inventory.PromotionOf(inv, b.Self)
 		answers = append(answers, p.Answer)
 		if p.Newer != nil {
-			notes = append(notes, p.NewerNote(fmt.Sprintf("first stop hanode on %s, and run on %s: hanode site failover %s --i-have-verified-off=%s",
-				b.Self, p.Newer.Node, inv.Service, b.Sites.Own())))
+			notes = append(notes, p.NewerNote(fmt.Sprintf("first stop hanode on %s, and run on %s: %s",
+				b.Self, p.Newer.Node, api.OpSiteFailover.Command(api.SiteMoveRequest{Service: inv.Service, VerifiedOff: []string{b.Sites.Own()}}))))
 		}
 	}
 	return inventory.RiskOf(answers...), notes

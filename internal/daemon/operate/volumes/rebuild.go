@@ -98,7 +98,8 @@ func (x *rebuild) resync(ctx context.Context, copies local.Copies, out *api.Volu
 // mayDelete decides whether "volume replace" may delete this replica.
 func (x *rebuild) mayDelete(out *api.VolumeAnswer) error {
 	if x.Sites.RolledBack(x.r.Service) != "" {
-		return commit.Refused(x.what+" refused", x.whyHeld, fmt.Sprintf("%s. To overwrite this replica instead: hanode volume resync %s --node %s --discard %[2]s", x.advice(), x.r.Service, x.Self))
+		return api.Refusal(x.what+" refused", x.whyHeld, x.advice()).Offer("to overwrite this replica instead,",
+			api.OpVolume.Command(api.VolumeRequest{Order: api.Order{Discard: []string{x.r.Service}}, Action: api.VolumeResync, Service: x.r.Service, Node: x.Self}))
 	}
 	return x.check(loss.Assess(x.inv, loss.Action{Kind: loss.Delete, Nodes: []string{x.Self}}), true, out)
 }
@@ -151,7 +152,7 @@ func (x *rebuild) advice() string {
 	case x.active != nil && (x.active.Site == x.own.Site || neighborFollows):
 		return "to keep its files, first copy them from the volume's read-only mount on " + x.Self
 	case x.Commits.HeldHere("", service) != nil && otherSiteAnswers:
-		return fmt.Sprintf("to continue from this replica, run hanode site switchover %s --to %s --accept-loss", service, x.own.Site)
+		return "to continue from this replica, run " + api.OpSiteSwitchover.Command(api.SiteMoveRequest{Service: service, To: x.own.Site, AcceptLoss: true}).String()
 	}
 	return "repeat the command when " + service + " is running on a reachable node (hanode status shows how to start it)"
 }

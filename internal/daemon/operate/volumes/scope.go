@@ -50,7 +50,8 @@ func (b *Handlers) checkScope(ctx context.Context, r *api.VolumeRequest, d *stat
 		}
 		if slices.ContainsFunc(old.Sets[0].Files, func(f api.AsideFile) bool { return f.Volume != r.Volume }) {
 			return commit.Refused(what, "the set also contains writes to other volumes, and "+r.Node+" runs an older version that would delete those too",
-				fmt.Sprintf("upgrade %s, or recover what you need from all volumes and then run hanode volume divergent discard %s %s", r.Node, r.Service, r.Set))
+				fmt.Sprintf("upgrade %s, or recover what you need from all volumes and then run %s", r.Node,
+					api.OpVolume.Command(api.VolumeRequest{Action: api.VolumeDiscard, Service: r.Service, Set: r.Set})))
 		}
 	}
 	return nil

@@ -248,9 +248,7 @@ func (b *Handlers) volumeOrder(ctx context.Context, r *api.VolumeRequest, d *sta
 	k, _ := disks.Read(filepath.Join(b.StateDir, "volumes", name+".json")) // nothing is disconnected where nothing is remembered
 	reconnects := r.Action == api.VolumeConnect && k.Off                   // a disconnected replica can have been promoted
 	if r.Action == api.VolumeReplace && d.SelfIn && len(s.Copies().Present()) == 0 && b.noReplicaLeft(ctx, name) {
-		return commit.Refused(what, "no reachable node has a replica to rebuild this one from",
-			"mount the disks or start the nodes that have the data. If all replicas are lost, apply a spec without the service (--remove "+name+
-				"), unpack a backup on its first node, run hanode volume adopt there for each volume, and apply the original spec again")
+		return commit.Refused(what, "no reachable node has a replica to rebuild this one from", status.WithoutReplicas(name))
 	}
 	if d.Active == d.Self && s.IsActive() && !reconnects {
 		if !s.Copies().Leads() {

@@ -1,0 +1,90 @@
+package admit
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/human"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
+)
+
+// RecoverAfter is how long a node must have been without quorum before it accepts recover.
+const RecoverAfter = 60 * time.Second
+
+// Recover refuses to fork the cluster while it has a quorum, or may soon have one again.
+func Recover(c *snapshot.Snapshot) error {
+	const what = "recover refused"
+	lost := c.QuorumLost()
+	switch heard, total, needed, ok := c.Quorum(); {
+	case ok:
+		return api.Refusal(what, fmt.Sprintf("the cluster has a quorum (%d of %d voters are reachable, %d are needed)", heard, total, needed),
+			"if a service is down, hanode status shows the command that starts it")
+	case lost < RecoverAfter:
+		return api.Refusal(what, fmt.Sprintf("this node lost the quorum only %s ago. recover waits %s in case a member returns", human.Duration(lost.Round(time.Second)), human.Duration(RecoverAfter)),
+			fmt.Sprintf("wait %s, and try to bring the other members back in the meantime", human.Duration((RecoverAfter-lost).Round(time.Second))))
+	}
+	return nil
+}
+
+// Removal refuses to remove or replace a member that has active services, or that the quorum needs.
+// what is "removal" or "replacement". drainsFirst says that the command moves the services away itself.
+func Removal(c *snapshot.Snapshot, what, name string, drainsFirst bool) error {
+	refused, st := what+" of "+name+" refused", c.State()
+	m, up := st.MemberByName(name), reachable(c, nil)
+	if m == nil {
+		return api.UnknownMember(name)
+	}
+	rest := st.Group.Voters().Without(m.No)
+	switch alive := rest & up; {
+	case !drainsFirst && servesHere(c, name):
+		return stillActive(refused, st, m, up.Has(m.No))
+	case !drainsFirst && st.WhyNotRemovable(m) != "":
+		return api.Refusal(refused, st.WhyNotRemovable(m), "hanode fence status")
+	case alive == rest && !st.Group.Majority(alive):
+		return api.Refusal(refused, "the other voters have no quorum without "+name, "add another node or a witness first with hanode node add")
+	case !st.Group.Majority(alive) || alive.Len() < rest.Majority():
+		return api.Refusal(refused, "the remaining reachable voters would have no quorum", "start the unreachable members first; see hanode status")
+	}
+	return nil
+}
+
+func stillActive(refused string, st *state.State, m *state.Member, up bool) error {
+	why := m.Name + " has active services"
+	switch kept := KeptOnlyOn(st, m.Name); {
+	case up:
+		return api.Refusal(refused, why, "move or stop its services first").Offer("to move them,", api.OpDrain.Command(api.MemberRequest{Name: m.Name}))
+	case st.WhyNotRemovable(m) != "":
+		return api.Refusal(refused, why+". "+st.WhyNotRemovable(m), "hanode fence status")
+	case len(kept) > 0:
+		return api.Refusal(refused, why, fmt.Sprintf("bring %s back, because only it has the latest writes of %s", m.Name, kept[0])).
+			Offer("to continue with the older data of the excluded nodes, first",
+				api.OpService.Command(api.ServiceRequest{Order: api.Order{Discard: kept[:1]}, Action: api.ActionClear, Service: kept[0]}))
+	}
+	return api.Refusal(refused, why, "wait for the failover. If there is none, hanode status shows the command that starts the services on another node")
+}
+
+// KeptOnlyOn names the active/active services from which all nodes except one are excluded. Removing that node readmits the others.
+func KeptOnlyOn(st *state.State, node string) (services []string) {
+	m := st.MemberByName(node)
+	for i := range st.Services {
+		if s := &st.Services[i]; m != nil && s.Side.Excluded != 0 && s.Lock.Eligible&^s.Side.Excluded == cluster.SetOf(m.No) {
+			services = append(services, s.Name)
+		}
+	}
+	return services
+}
+
+// servesHere reports whether a member is the active of a service that is to run at this site.
+// The last active of a service that has moved to the other site may be removed: that ends its tenure.
+func servesHere(c *snapshot.Snapshot, name string) bool {
+	st := c.State()
+	for i := range st.Services {
+		if s := &st.Services[i]; st.MemberName(s.Lock.Holder.Node) == name && s.Lock.Holder.Node != 0 && !s.Stopped && !s.Lock.Ticket.Elsewhere() {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,107 @@
+package operations
+
+import (
+	"bytes"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/test/bubble"
+)
+
+// followStatus waits until the status of db on a node recommends a command, and runs it.
+func (e *env) followStatus(on *bubble.Machine, line string) {
+	e.Helper()
+	time.Sleep(walkSettle)
+	v := on.Service("db")
+	if v.Remedy == nil || v.Remedy.Line() != line {
+		e.Fatalf("%s recommends %+v, want %s (%s)", on.Name, v.Remedy, line, v.Note)
+	}
+	e.Must(e.follow(on, v.Remedy))
+}
+
+func replicatedToLyon(e *env) {
+	write("kept")(e)
+	e.awaitFile(e.x, "kept")
+}
+
+func TestARefusalOffersOnlyWhatWouldBeAccepted(t *testing.T) {
+	scenario(t, steps{db()}, func(e *env) {
+		removeA := api.MemberRequest{Order: dryRun, Name: "a"}
+		expect(e, e.a, api.OpMemberRemove, removeA, "error.code=refused", "error.text~hanode member drain a")
+		bubble.Do(e.a, api.OpDrain, api.MemberRequest{Name: "b"})
+		expect(e, e.a, api.OpMemberRemove, removeA, "error.code=refused", "!error.text~drain")
+
+		e.Kill(e.b, e.w)
+		time.Sleep(walkSettle)
+		expect(e, e.a, api.OpMemberRemove, removeA, "error.code=no-quorum", "!error.text~recover")
+		e.awaitStatus(e.a, "alarms.code=node-silent", "!alarms.remedy~member replace")
+		time.Sleep(70 * time.Second)
+		expect(e, e.a, api.OpRecover, api.RecoverRequest{Order: dryRun, Keep: "a"})
+		_, err := bubble.Try(e.a, api.OpMemberRemove, removeA)
+		if len(api.AsError(err).Remedies) != 1 {
+			e.Fatal(err)
+		}
+		e.Must(e.follow(e.a, &api.AsError(err).Remedies[0]))
+		e.awaitRunning("db", "a")
+	})
+}
+
+func TestTheRemedyUndrainsTheOnlyNodeThatCanTakeOver(t *testing.T) {
+	scenario(t, steps{linked, shared(withVolume), replicatedToLyon}, func(e *env) {
+		bubble.Do(e.x, api.OpDrain, api.MemberRequest{Name: "x"})
+		e.Kill(e.paris...)
+		e.followStatus(e.x, "hanode member undrain x")
+		e.followStatus(e.x, "hanode site failover db --i-have-verified-off=paris")
+		e.awaitRunning("db", "x")
+	})
+}
+
+func TestTheRemedyPrefersAnIntactRemoteReplica(t *testing.T) {
+	scenario(t, steps{linked, shared(withVolume), replicatedToLyon}, func(e *env) {
+		e.Isolate(e.x)
+		write("newer")(e)
+		e.damage(e.a, e.b)
+		time.Sleep(walkSettle)
+		e.Heal()
+		e.followStatus(e.a, "hanode site switchover db --to lyon --accept-loss")
+		e.awaitRunning("db", "x")
+		e.awaitFile(e.x, "kept")
+	})
+}
+
+func TestAServiceThatARestoredSiteDoesNotKnowHasARemedy(t *testing.T) {
+	scenario(t, steps{linked}, func(e *env) {
+		var backup bytes.Buffer
+		e.Must(api.OpBackup.Call(e.Context(), e.a.Client, &backup))
+		e.Must(os.WriteFile(e.Dir+"/backup", backup.Bytes(), 0o600))
+		shared(withVolume)(e)
+		replicatedToLyon(e)
+		e.Kill(e.paris...)
+		e.a, _ = e.Restore("a", e.Dir+"/backup")
+		time.Sleep(walkSettle)
+		bubble.Do(e.x, api.OpSiteRemove, api.SiteRequest{Site: "paris"})
+		bubble.Do(e.a, api.OpSiteJoin, api.SiteRequest{Token: bubble.Do(e.x, api.OpSiteInvite, api.SiteRequest{Site: "paris", TTLMs: hour}).Token})
+		e.awaitSites(e.x, "services[db].remedy.text~no longer knows db")
+		expect(e, e.x, api.OpSiteFailover, siteMove, refused("no longer knows db")...)
+		e.awaitStatus(e.x, "alarms[site-lost].remedy~hanode status db")
+		e.followStatus(e.x, "hanode site failover db --i-have-verified-off=paris")
+		e.a.Start()
+		time.Sleep(walkSettle)
+		e.awaitFile(e.x, "kept")
+		e.awaitRunning("db", "x")
+	})
+}
+
+func TestTheStatusSaysWhatToDoWhenAllDisksAreLost(t *testing.T) {
+	scenario(t, steps{db(withVolume), write("lost")}, func(e *env) {
+		e.Kill(e.a, e.b)
+		for _, m := range []*bubble.Machine{e.a, e.b} {
+			e.Must(os.RemoveAll(m.Path("$DIR/.hanode-db")))
+			m.Start()
+		}
+		time.Sleep(walkSettle)
+		e.awaitStatus(e.b, "services[db].note~unpack a backup", "!services[db].remedy.command~")
+	})
+}
