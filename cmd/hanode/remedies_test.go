@@ -21,7 +21,7 @@ import (
 	"github.com/hanode/hanode/internal/api/apitest"
 )
 
-// requestRecorder is a daemon that keeps the last request of one operation.
+// requestRecorder is a fake daemon whose handlers a test can replace.
 type requestRecorder struct {
 	*apitest.Fake
 	handlers api.Handlers
@@ -123,11 +123,16 @@ func printedCommands(t *testing.T) map[string]token.Position {
 
 func TestEveryPrintedCommandExists(t *testing.T) {
 	e, seen := newWorld(t).env(strings.NewReader(""), io.Discard, io.Discard), 0
-	prose := []string{}
 	for line, at := range printedCommands(t) {
 		root := commands(e)
-		if cmd, _, _ := root.Find(strings.Fields(line)[1:2]); cmd == root || slices.ContainsFunc(prose, func(p string) bool { return strings.HasPrefix(line, p) }) {
-			continue // a sentence, as in "hanode retries automatically"
+		cmd, rest, _ := root.Find(strings.Fields(line)[1:])
+		switch {
+		case cmd == root && !strings.Contains(line, " --"): // a sentence, as in "hanode retries automatically"
+			continue
+		case cmd.HasSubCommands() && len(rest) > 0 && rest[0] == "X": // the subcommand is a variable
+			continue
+		case line == "hanode rewind archive": // the header of a file
+			continue
 		}
 		seen++
 		if err := parseAsTyped(root, line, false); err != nil {

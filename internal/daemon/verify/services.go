@@ -49,7 +49,7 @@ var serviceChecks = []Check{
 			do("fix the cause, then run hanode service clear "+s.Service.Name),
 			warnIf(s.State.PausedUntil.After(s.Now), "automatic actions are paused until %s", s.State.PausedUntil.UTC().Format(time.RFC3339)).do("run hanode resume "+s.Service.Name))
 	}},
-	{"service.not-avoiding", "The service avoids no node indefinitely", "run hanode service allow SERVICE", Advisory, movable, func(s *Subject) Result {
+	{"service.not-avoiding", "The service avoids no node indefinitely", "run hanode service avoid SERVICE --clear", Advisory, movable, func(s *Subject) Result {
 		return each(s, s.State.Avoids, func(a *api.Avoided) Result {
 			return warnIf(a.Until.IsZero(), "%s has excluded %s without a time limit", a.By, a.Node)
 		})

@@ -3,6 +3,7 @@ package operations
 import (
 	"context"
 	"os"
+	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -25,13 +26,18 @@ func (e *env) powerOff(names ...string) {
 	}
 }
 
-// damage changes the replicas of db outside hanode, while their daemons are off.
-func (e *env) damage(nodes ...*bubble.Machine) {
+// damage restarts nodes with backing directories that were restored from before a write.
+func (e *env) damage(write func(), nodes ...*bubble.Machine) {
+	const backing, backup = "$DIR/.hanode-db", "$DIR/backing.backup"
 	for _, m := range nodes {
-		m.Stop()
+		e.Must(exec.Command("cp", "-a", m.Path(backing), m.Path(backup)).Run())
 	}
+	write()
+	time.Sleep(5 * time.Second)
+	e.Kill(nodes...)
 	for _, m := range nodes {
-		e.Must(os.WriteFile(m.Path("$DIR/.hanode-db/tree/foreign"), []byte("damaged"), 0o600))
+		e.Must(os.RemoveAll(m.Path(backing)))
+		e.Must(os.Rename(m.Path(backup), m.Path(backing)))
 		m.Start()
 	}
 }

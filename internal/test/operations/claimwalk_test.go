@@ -139,7 +139,7 @@ func (k *claimWalk) disturb() {
 			_, err = bubble.Try(node, api.OpApply, api.ApplyRequest{Text: k.Spec(header + strings.Join(k.blocks(pick(k.rand, "", withCheck)), "\n"))})
 		}
 	case "damage":
-		k.damage(node)
+		k.damage(k.writeData, node)
 	case "partition":
 		k.Partition([]*bubble.Machine{node}, []*bubble.Machine{other})
 	case "heal":

@@ -62,7 +62,7 @@ func TestTheRemedyPrefersAnIntactRemoteReplica(t *testing.T) {
 	scenario(t, steps{linked, shared(withVolume), replicatedToLyon}, func(e *env) {
 		e.Isolate(e.x)
 		write("newer")(e)
-		e.damage(e.a, e.b)
+		e.damage(func() { write("newest")(e) }, e.a, e.b)
 		time.Sleep(walkSettle)
 		e.Heal()
 		e.followStatus(e.a, "hanode site switchover db --to lyon --accept-loss")
