@@ -9,11 +9,16 @@ import (
 	"github.com/hanode/hanode/internal/base/sockets"
 )
 
-// reachMessage is a probe that no endpoint expects, so an endpoint of any version reads its start and closes the connection.
-// It is as large as a TLS handshake message, and so does not cross a path that drops full-sized packets.
-var reachMessage = [2048]byte{classProbe}
+const (
+	tlsAlert     = 21 // record types of RFC 8446
+	tlsHandshake = 22
+)
 
-// Reach tests whether a new TCP connection carries data to a member on the preferred path, before ctx ends.
+// reachMessage is a TLS record with a ClientHello that is all zeros after its version. An endpoint of any version reads all of it, and
+// answers with an alert without using a key. It does not cross a path that drops TLS or full-sized packets.
+var reachMessage = [5 + 0x800]byte{tlsHandshake, 3, 1, 0x08, 0x00, 1, 0x00, 0x07, 0xfc, 3, 3}
+
+// Reach tests whether a new TCP connection carries TLS records to a member and back on the preferred path, before ctx ends.
 // It is much cheaper than Dial, but does not authenticate the member.
 func (m *Mesh) Reach(ctx context.Context, to cluster.NodeID) error {
 	p := m.member(to)
@@ -30,11 +35,12 @@ func (m *Mesh) Reach(ctx context.Context, to cluster.NodeID) error {
 	}
 	defer abort(c)
 	defer context.AfterFunc(ctx, func() { abort(c) })()
+	var answer [1]byte
 	if _, err = c.Write(reachMessage[:]); err == nil {
-		_, err = c.Read(make([]byte, 1))
+		_, err = c.Read(answer[:])
 	}
-	if err == nil {
+	if err == nil && answer[0] != tlsAlert {
 		return errors.New("a different program is listening on that port")
 	}
-	return ctx.Err() // otherwise, the peer has closed the connection
+	return err
 }

@@ -46,10 +46,12 @@ func (n *needs) faults() (unconnected cluster.MemberSet, stalled bool) {
 func (m *Member) probeConnections(ctx context.Context) error {
 	var probes sync.WaitGroup
 	defer probes.Wait()
-	n, round := &m.needs, 0
+	n, round, tested := &m.needs, 0, m.identity.Load()
 	rt.Every(ctx, reachEvery, func() {
 		round++
-		handshake := round%int(handshakeEvery/reachEvery) == 0
+		identity := m.identity.Load()
+		handshake := round%int(handshakeEvery/reachEvery) == 0 || identity != tested
+		tested = identity
 		for no, id := range Ask(m, reachableMembers) {
 			var busy bool
 			if n.locked(func() { busy, n.probing = n.probing.Has(no), n.probing.With(no) }); !busy {
