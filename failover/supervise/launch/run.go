@@ -55,7 +55,7 @@ func Do(ctx context.Context, as cluster.Account, argv, env []string, input []byt
 func Succeed(ctx context.Context, p Program) error {
 	r, err := Run(ctx, p)
 	if err == nil && r.Code != 0 {
-		err = fmt.Errorf("exit status %d: %s", r.Code, Line(r.Output, lineKept))
+		err = errors.New(strings.TrimSuffix(fmt.Sprintf("exit status %d: %s", r.Code, Line(r.Output, lineKept)), ": "))
 	}
 	return err
 }
