@@ -174,3 +174,17 @@ func TestAMountThatOnlyAContainerKeepsIsFound(t *testing.T) {
 		}
 	}
 }
+
+func TestAStandbyNamesTheProcessThatKeepsAHiddenMount(t *testing.T) {
+	b := newDiskBed(t)
+	b.must(errors.Join(os.Mkdir(b.path, 0o755), unix.Mount(b.link, b.path, "ext4", 0, ""), FindHiddenMountsHere(b.sv)))
+	container := exec.Command("sleep", "600")
+	container.SysProcAttr = &unix.SysProcAttr{Unshareflags: unix.CLONE_NEWNS}
+	b.must(container.Start())
+	defer container.Wait()
+	defer container.Process.Kill()
+	b.must(unix.Unmount(b.path, 0))
+	if err := FindHiddenMountsHere(b.sv); !errors.Is(err, ErrForeign) || errors.Is(err, errInUse) {
+		t.Errorf("the probe returns %v", err)
+	}
+}

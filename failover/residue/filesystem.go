@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/mounts"
 )
 
 // devicePath translates the ways in which mount(8) can name a device to the links of udev.
@@ -50,16 +52,57 @@ func FindAgentMounts(processes ...*cluster.ProcessSpec) error {
 // It reads sysfs, because an exclusive open could make a concurrent mount fail.
 func FindHiddenMounts(sv *cluster.ServiceSpec) error {
 	for _, fs := range sv.FileSystems() {
-		d, err := findDevice(devicePath(fs.Device))
-		if err != nil {
-			continue
-		}
-		dir, _ := os.Readlink(d.sysfsDir())
-		for _, driver := range []string{"ext4", "xfs", "btrfs/*/devices"} {
-			if found, _ := filepath.Glob("/sys/fs/" + driver + "/" + filepath.Base(dir)); dir != "" && len(found) > 0 {
-				return fmt.Errorf("%s %w, but %w", fs.Device, errInUse, ErrForeign)
-			}
+		if mountedInKernel(fs.Device) != nil {
+			return fmt.Errorf("%s %w, but %w", fs.Device, errInUse, ErrForeign)
 		}
 	}
 	return nil
+}
+
+// mountedInKernel returns the named device if it is mounted in any namespace, and otherwise nil.
+func mountedInKernel(name string) *device {
+	d, err := findDevice(devicePath(name))
+	if err != nil {
+		return nil
+	}
+	dir, _ := os.Readlink(d.sysfsDir())
+	for _, driver := range []string{"ext4", "xfs", "btrfs/*/devices"} {
+		if found, _ := filepath.Glob("/sys/fs/" + driver + "/" + filepath.Base(dir)); dir != "" && len(found) > 0 {
+			return d
+		}
+	}
+	return nil
+}
+
+// initialPIDNamespace is PROC_PID_INIT_INO, as the link in /proc shows it.
+const initialPIDNamespace = "pid:[4026531836]"
+
+// FindHiddenMountsHere is FindHiddenMounts for a service that may be active on another node. It omits what the mount table shows.
+// Nodes in containers may share a kernel, so a mount counts there only if a process of this node has it.
+func FindHiddenMountsHere(sv *cluster.ServiceSpec) error {
+	for _, fs := range sv.FileSystems() {
+		d := mountedInKernel(fs.Device)
+		if d == nil || d.mountedFor("/proc/self") {
+			continue
+		}
+		dirs, _ := filepath.Glob("/proc/[0-9]*") // the pattern is valid
+		seen := map[string]bool{}
+		for _, dir := range dirs {
+			ns, _ := os.Readlink(dir + "/ns/mnt") // the process may have exited
+			if !seen[ns] && d.mountedFor(dir) {
+				return fmt.Errorf("%s is mounted in the mount namespace of process %s, but %w", fs.Device, filepath.Base(dir), ErrForeign)
+			}
+			seen[ns] = true
+		}
+		if ns, _ := os.Readlink("/proc/self/ns/pid"); ns == initialPIDNamespace {
+			return FindHiddenMounts(sv)
+		}
+	}
+	return nil
+}
+
+// mountedFor reports whether the mount table of a process, given as its directory in /proc, lists the device.
+func (d *device) mountedFor(proc string) bool {
+	table, _ := os.ReadFile(proc + "/mountinfo") // the process may have exited
+	return slices.ContainsFunc(mounts.Parse(string(table)), func(m mounts.Mount) bool { return numberOf(m) == d.Number })
 }

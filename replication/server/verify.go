@@ -19,8 +19,9 @@ const OrderVerify = "verify"
 
 // VerifyArgs say how it is compared.
 type VerifyArgs struct {
-	Rate  int64 `json:"rate"`  // bytes of content per second; 0: resync_rate
-	Scrub bool  `json:"scrub"` // nobody waits for it: an operator's order ends it and begins
+	Limit time.Duration `json:"limit,omitempty"` // after which it is canceled; 0: none
+	Rate  int64         `json:"rate"`            // bytes of content per second; 0: resync_rate
+	Scrub bool          `json:"scrub"`           // nobody waits for it: an operator's order ends it and begins
 }
 
 // Verified is the outcome.
@@ -103,6 +104,9 @@ func (w *works) verify(ctx context.Context, o Order) (json.RawMessage, error) {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	if args.Limit > 0 {
+		defer time.AfterFunc(args.Limit, cancel).Stop()
+	}
 	if err := w.checking.begin(ctx, cancel, args.Scrub); err != nil {
 		return nil, fmt.Errorf("cannot verify volume %s/%s: %w", w.start.Service, o.Volume, err)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/local"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/replication/delta"
 	"github.com/hanode/hanode/replication/recorder"
@@ -24,6 +25,9 @@ type Deps struct {
 	Peers   peerDirectory
 	Points  pointCatalog
 	Member  localMember
+	Local   local.Services
+
+	Obstacle func(ctx context.Context, service string) string // why the service would not start on this standby, or ""
 }
 
 type committer interface {

@@ -49,9 +49,10 @@ var (
 type fixture struct {
 	sockets.Network
 	*Runner
-	t   *testing.T
-	c   *daemontest.Cluster
-	dir string
+	t    *testing.T
+	c    *daemontest.Cluster
+	dir  string
+	node standby
 
 	// Change these only while no job is being started.
 	child  func(context.Context) (launch.Result, error)
@@ -86,7 +87,8 @@ func withNewRunner(t *testing.T, spec string, test func(*fixture)) {
 		f.c.Grant("db", "b")
 		f.child = func(context.Context) (launch.Result, error) { return launch.Result{}, nil }
 		f.Runner = New(Deps{Self: "a", StateDir: nstest.MemoryDir(t), Log: slog.New(slog.DiscardHandler), Cluster: f.c, News: f.c,
-			API: f.c.Node("a"), Commits: f.c.Commits, Peers: f.c.Peers, Points: f, Member: f.c})
+			API: f.c.Node("a"), Commits: f.c.Commits, Peers: f.c.Peers, Points: f, Member: f.c,
+			Local: &f.node, Obstacle: func(context.Context, string) string { return f.node.obstacle }})
 		f.want(os.Mkdir(f.dir+"/archive", 0o700), "<nil>")
 		t.Cleanup(sockets.Simulate(f))
 		t.Cleanup(launch.Simulate(func(ctx context.Context, p launch.Program) (launch.Result, error) {

@@ -3,6 +3,7 @@ package jobs
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -15,6 +16,7 @@ import (
 	"github.com/hanode/hanode/internal/daemon/sandbox"
 	"github.com/hanode/hanode/replication/delta"
 	"github.com/hanode/hanode/replication/recorder"
+	"github.com/hanode/hanode/replication/server"
 )
 
 // backupGrace is how long a backup program gets after SIGTERM.
@@ -177,14 +179,67 @@ func (b *Runner) drill(ctx context.Context, r *run) (*sandbox.Result, error) {
 	if r.onActive = b.Cluster.Snapshot().Tenant(own.Name).Here && len(own.Nodes) > 1; r.onActive {
 		r.report.Untested = append(r.report.Untested, "a standby, because the drill ran on the active node")
 	}
-	r.report.Untested = append(r.report.Untested, "whether the service's ports are free on "+b.Self+"; hanode status reports a conflict")
-	if len(own.Volumes) > 0 {
-		r.report.Untested = append(r.report.Untested, "the replica that a failover would use; hanode volume verify "+own.Name+" compares it with the active node's")
+	if !result.Passed {
+		return result, nil
 	}
-	if result.Passed {
-		r.report.ReadyMs = api.Ms(result.Took)
+	r.report.ReadyMs = api.Ms(result.Took)
+	if t := b.Cluster.Snapshot().Tenant(own.Name); t.Holder == nil || t.Here || r.point != nil || len(r.from) > 0 {
+		r.report.Untested = append(r.report.Untested, "whether the service's ports are free on "+b.Self+"; hanode status reports a conflict")
+		if len(own.Volumes) > 0 {
+			r.report.Untested = append(r.report.Untested, "the replica that a failover would use; hanode volume verify "+own.Name+" compares it with the active node's")
+		}
+		return result, nil
+	}
+	why := b.Obstacle(ctx, own.Name)
+	if why == "" {
+		why = b.replicaFault(ctx, r)
+	}
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return nil, context.Cause(ctx)
+	}
+	if why != "" {
+		return nil, fmt.Errorf("the service ran in the sandbox, but %s could not take over: %s", b.Self, why)
 	}
 	return result, nil
+}
+
+// compareTime bounds the load that a drill puts on the disks of the active node.
+const compareTime = time.Minute
+
+// replicaFault compares this standby's replica, which a failover uses instead of the archive, with the active node's.
+// It returns the first fault, and adds what it could not compare to the report.
+func (b *Runner) replicaFault(ctx context.Context, r *run) string {
+	for _, v := range r.service().Volumes {
+		r.step("comparing the replica of " + v.Name + " with the active node's")
+		found, err := b.compare(ctx, r.Service, v.Name)
+		remedy := fmt.Sprintf("run hanode volume verify %s/%s", r.Service, v.Name)
+		switch {
+		case len(found.Differences) > 0:
+			return fmt.Sprintf("its replica of volume %s differs from the active node's at %q; %s", v.Name, found.Differences[0].Path, remedy)
+		case err != nil:
+			r.report.Untested = append(r.report.Untested, fmt.Sprintf("the replica of volume %s (%v); %s", v.Name, err, remedy))
+		case found.Undecided > 0:
+			r.report.Untested = append(r.report.Untested, fmt.Sprintf("files in the replica of volume %s that kept changing (%d)", v.Name, found.Undecided))
+		}
+	}
+	return ""
+}
+
+// compare has the priority of a scrub, so it interrupts none, and yields to an operator.
+func (b *Runner) compare(ctx context.Context, service, volume string) (found server.Verified, err error) {
+	s := b.Local.Service(service)
+	if s == nil || s.Copies() == nil {
+		return found, errors.New("it is being set up")
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, compareTime, errors.New("the comparison took more than a minute"))
+	defer cancel()
+	args, _ := json.Marshal(server.VerifyArgs{Scrub: true, Limit: compareTime}) // it cannot fail
+	answer, err := s.Copies().Order(ctx, server.Order{What: server.OrderVerify, Volume: volume, Args: args})
+	if err != nil {
+		return found, cmp.Or(context.Cause(ctx), err)
+	}
+	err = json.Unmarshal(answer, &found)
+	return found, err
 }
 
 // scratchDir is where a drill on restored files keeps its writes, or "" if the service has no archive.

@@ -30,6 +30,7 @@ type hosted struct {
 	judgedSpec *cluster.ServiceSpec // at the last judgeEscapes
 	examined   examined
 	sweeps     sweeps
+	probe      readinessProbe
 }
 
 // roster is the services of this node. The goroutine that reconciles writes it, but for what is said of services that are down.

@@ -4,6 +4,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestACgroupThatCannotTakeAProcessIsAFault(t *testing.T) {
@@ -22,4 +23,19 @@ func TestACgroupThatCannotTakeAProcessIsAFault(t *testing.T) {
 			t.Errorf("with the limit %s: %q", limit, why)
 		}
 	}
+}
+
+func TestAHungProbeEndsReadinessAndDelaysNoOtherService(t *testing.T) {
+	withMember(t, func(r *rig, n *Node) {
+		s, repaired, began := r.host(runningProgram("/bin/sh")), make(chan struct{}), time.Now()
+		r.until("the standby is ready", func() bool { return r.health().Ready })
+		r.until("the core is told of the hang", func() bool {
+			s.probeReadiness(func(s *hosted) { <-repaired; n.lookAt(s) })
+			return !r.health().Ready
+		})
+		r.contains(s.WhyUnready(), "hung")
+		r.equal("within 12 s", time.Since(began) < 12*time.Second, true)
+		close(repaired)
+		r.until("the standby is ready again", func() bool { return r.health().Ready })
+	})
 }

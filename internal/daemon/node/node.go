@@ -72,19 +72,20 @@ type Node struct {
 	roster
 	fencing
 
-	late       *rt.Histogram // of the loop's timer
-	metrics    *metrics
-	operator   *operate.Backend // answers people
-	moves      *status.Moves
-	incidents  *status.Incidents
-	conscience conscience
-	alerts     *notify.Notifier // keeps the alarms that stand, and tells people of them
-	orders     orders
-	news       news
-	events     recentEvents
-	conns      *conns.Exchange // clients hear of a takeover by it
-	sites      *site.Sites     // clusters at other places
-	tickets    *tickets.Keeper // which site may serve
+	late        *rt.Histogram // of the loop's timer
+	metrics     *metrics
+	recheckSoon atomic.Bool      // the last verification of a standby is outdated
+	operator    *operate.Backend // answers people
+	moves       *status.Moves
+	incidents   *status.Incidents
+	conscience  conscience
+	alerts      *notify.Notifier // keeps the alarms that stand, and tells people of them
+	orders      orders
+	news        news
+	events      recentEvents
+	conns       *conns.Exchange // clients hear of a takeover by it
+	sites       *site.Sites     // clusters at other places
+	tickets     *tickets.Keeper // which site may serve
 }
 
 // host is what a node uses of its machine. New opens it; the guard is another one when it has ended.

@@ -24,6 +24,7 @@ func (n *Node) newOperator() *operate.Backend {
 		NoCgroups:  n.root.Report().NoCgroups,
 		Untracked:  n.whyUntracked,
 		ProbeFence: n.probeFence,
+		Obstacle:   n.takeoverObstacle,
 		AgentGroup: n.ocfGroup,
 		Move: func(ctx context.Context, o *decide.Order) (decide.OrderDone, error) {
 			return n.orders.give(ctx, n.m, o)

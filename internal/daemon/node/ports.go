@@ -45,12 +45,12 @@ func (n *Node) lookAtPorts(ctx context.Context) (clash bool) {
 	if len(all) == 0 || n.simulated() {
 		return false
 	}
+	n.learnPorts(ctx, all)
 	found, err := conns.Listeners()
 	if err != nil {
 		n.log.Debug("cannot check whether the ports of the services are free", "err", err)
 		return false
 	}
-	unsure, served := map[string][]*hosted{}, n.servedElsewhere() // by the node that knows
 	for _, s := range all {
 		own := s.CgroupIDs()
 		var mine, others []conns.Listener
@@ -74,6 +74,15 @@ func (n *Node) lookAtPorts(ctx context.Context) (clash bool) {
 			s.Needs.SetTaken(why)
 			clash = clash || why != ""
 		}
+	}
+	return clash
+}
+
+// learnPorts asks the active nodes for the ports of the services, unless they are known.
+func (n *Node) learnPorts(ctx context.Context, all []*hosted) {
+	unsure, served := map[string][]*hosted{}, n.servedElsewhere() // by the node that knows
+	for _, s := range all {
+		was := s.knownPorts()
 		if by, ok := served[s.No]; ok && (was.epoch != by.epoch || n.m.Now().Sub(was.at) >= portsKnown) {
 			unsure[by.node] = append(unsure[by.node], s)
 		}
@@ -97,7 +106,6 @@ func (n *Node) lookAtPorts(ctx context.Context) (clash bool) {
 			s.ports.Store(&p)
 		}
 	}
-	return clash
 }
 
 // tenant is another node on which a service is ready, with its epoch.

@@ -5,10 +5,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
+	"github.com/hanode/hanode/failover/residue"
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/daemon/preflight"
@@ -47,12 +49,73 @@ func (n *Node) lookAt(s *hosted) {
 	if why, _ := n.cgroupFault.Load().(string); why != "" && s.cold() {
 		found = append(found, why)
 	}
+	if len(sv.FileSystems()) > 0 && !s.IsActive() && !n.ledger.Has(s.Name) {
+		if err := residue.FindHiddenMountsHere(&sv); err != nil && !n.ledger.Has(s.Name) {
+			found = append(found, err.Error())
+		}
+	}
 	if s.vol != nil {
 		if why := s.vol.Unkeepable(); why != "" {
 			found = append(found, why)
 		}
 	}
 	s.Needs.SetMissing(rt.Now(), strings.Join(found, "; "))
+}
+
+// lookAtFiles is lookAt, and also watches the files that the last verification has read.
+func (n *Node) lookAtFiles(s *hosted) {
+	if n.operator.Verifier.FilesChanged(s.Name) {
+		n.recheckSoon.Store(true)
+	}
+	n.lookAt(s)
+}
+
+const (
+	probeHangs = 6 * time.Second
+	probeWait  = 50 * time.Millisecond // before the next service's probe starts anyway
+)
+
+// readinessProbe is what lookAround remembers about a service.
+type readinessProbe struct {
+	running atomic.Bool
+	began   cluster.Instant
+	standby *cluster.ServiceSpec // nil while the service is active here
+}
+
+// isNewStandby reports whether this node is a standby, and its role or the spec has changed since the last call.
+func (s *hosted) isNewStandby() bool {
+	was := s.probe.standby
+	if s.probe.standby = s.Spec(); s.IsActive() {
+		s.probe.standby = nil
+	}
+	return s.probe.standby != nil && s.probe.standby != was
+}
+
+// probeReadiness runs look if it is due. A look that hangs ends the readiness of this service, and delays no other service.
+func (s *hosted) probeReadiness(look func(*hosted)) {
+	switch p, now := &s.probe, rt.Now(); {
+	case !s.Needs.IsDue(now):
+	case p.running.CompareAndSwap(false, true):
+		p.began = now
+		done := make(chan struct{})
+		go func() { // the daemon must be able to exit while this is stuck in a system call
+			look(s)
+			select {
+			case <-s.over: // another runner may report for this service by now
+			default:
+				s.TellHealth()
+			}
+			p.running.Store(false)
+			close(done)
+		}()
+		select {
+		case <-done:
+		case <-time.After(probeWait):
+		}
+	case now.Sub(p.began) >= probeHangs:
+		s.Needs.SetMissing(now, "checking its programs, users and files is blocked; a file system or directory service is hung")
+		s.TellHealth()
+	}
 }
 
 func inVolume(path string, sv *cluster.ServiceSpec) bool {
@@ -80,10 +143,10 @@ func (n *Node) lookAround(ctx context.Context) error {
 			ports = rt.Now()
 		}
 		for _, s := range n.list() {
-			if s.Needs.IsDue(rt.Now()) {
-				n.lookAt(s)
-				s.TellHealth()
+			if s.isNewStandby() {
+				n.recheckSoon.Store(true)
 			}
+			s.probeReadiness(n.lookAtFiles)
 		}
 	}
 }

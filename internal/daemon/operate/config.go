@@ -41,6 +41,7 @@ type Config struct {
 	DataID func(backing string) (string, error)                           // the cluster id that the copies of a service carry; backing: of its first volume, "" if there is none yet
 
 	ProbeFence func(ctx context.Context, d *cluster.FenceDeviceSpec, target string) error // queries a node's power status
+	Obstacle   func(ctx context.Context, service string) string                           // why a service would not start on this standby
 	AgentGroup func() *cgroup.Group                                                       // for OCF actions that belong to no service
 
 	Untracked func() error // why this node cannot follow processes that leave their cgroup; may be nil

@@ -85,7 +85,7 @@ func New(cfg Config) *Backend {
 		Peers: others, Member: cfg.Member}}
 	b.Output = &output.Collector{Deps: output.Deps{Self: self, Cluster: cfg.Member, Peers: others}}
 	b.Jobs = jobs.New(jobs.Deps{Self: self, StateDir: cfg.Dir.Path, Log: cfg.Log, Cluster: cfg.Member,
-		News: cfg.News, API: b, Commits: commits, Peers: others, Points: points, Member: cfg.Member})
+		News: cfg.News, API: b, Commits: commits, Peers: others, Points: points, Member: cfg.Member, Local: cfg.Services, Obstacle: cfg.Obstacle})
 
 	mover := moves.New(self, cfg.Log, moves.Runtime{}, moveEnv{b.Reporter, commits, b.Replicas, &b.cfg})
 	b.Services = &services.Handlers{Deps: services.Deps{Self: self, Log: cfg.Log, Cluster: cfg.Member, News: cfg.News,

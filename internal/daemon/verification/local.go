@@ -90,6 +90,7 @@ func (v *Verifier) collectFor(ctx context.Context, r api.VerifyFactsRequest, rec
 		} else if why := v.Local.Unmade(name); why != "" {
 			one.Unready = verify.Known(why)
 		}
+		one.AllBlocks = recheck && (!one.Active || v.failuresHere(v.current().Open)[name] > 0)
 		request.Services = append(request.Services, one)
 	}
 	limit := collectTime

@@ -3,11 +3,13 @@ package verification
 import (
 	"context"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/verify"
 )
@@ -25,7 +27,6 @@ type checked struct {
 	passed   verify.Passed
 	active   string
 	failures int // another node may overwrite them in the shared schedule
-	inputs   map[string]string
 	at       time.Time
 	lasts    time.Duration
 	backoff  time.Duration // after incomplete results
@@ -42,13 +43,14 @@ func (v *Verifier) failuresHere(open []api.VerifyFinding) map[string]int {
 	return n
 }
 
-// outdated returns the services whose last result on this node is no longer evidence.
-func (v *Verifier) outdated(ctx context.Context) map[string]bool {
-	inputs := map[string]map[string]string{}
-	for name, c := range v.checked {
-		inputs[name] = c.inputs
-	}
-	changed, st := v.machine.Changed(ctx, inputs), v.Cluster.Snapshot().State()
+// FilesChanged reports, once, that a file has changed since the last recheck of a service read it. It blocks while a file system is hung.
+func (v *Verifier) FilesChanged(service string) bool {
+	d, ok := v.inputs.Load(service)
+	return ok && v.machine.Changed(d.(*verify.Deployment).Inputs) && v.inputs.CompareAndDelete(service, d)
+}
+
+// outdated returns the services whose last result on this node is no longer evidence, and whether each has an active node.
+func (v *Verifier) outdated(st *state.State) map[string]bool {
 	due, kept, failures := map[string]bool{}, map[string]*checked{}, v.failuresHere(v.current().Open)
 	for i := range st.Services {
 		s := &st.Services[i]
@@ -59,12 +61,18 @@ func (v *Verifier) outdated(ctx context.Context) map[string]bool {
 		if c == nil || c.spec != sv && !reflect.DeepEqual(c.spec, sv) {
 			c = &checked{passed: verify.Passed{}}
 		}
-		if c.active != active || c.failures != failures[s.Name] || changed[s.Name] || !slices.Equal(c.ignore, st.Compiled().VerifyIgnore) {
-			c.lasts, c.inputs = 0, nil
+		if _, unchanged := v.inputs.Load(s.Name); c.active != active || c.failures != failures[s.Name] || !unchanged || !slices.Equal(c.ignore, st.Compiled().VerifyIgnore) {
+			c.lasts = 0
+			v.inputs.Delete(s.Name)
 		}
 		c.spec, c.ignore, c.active, kept[s.Name] = sv, st.Compiled().VerifyIgnore, active, c
-		if !s.Stopped && s.Lock.Holder.Node != 0 && (active != v.Self || failures[s.Name] > 0) && time.Since(c.at) >= c.lasts {
-			due[s.Name] = true
+		if !s.Stopped && (active != v.Self || len(sv.Processes)+failures[s.Name] > 0) && time.Since(c.at) >= c.lasts {
+			due[s.Name] = s.Lock.Holder.Node != 0
+		}
+	}
+	for name := range v.checked {
+		if kept[name] == nil {
+			v.inputs.Delete(name)
 		}
 	}
 	v.checked = kept
@@ -72,28 +80,30 @@ func (v *Verifier) outdated(ctx context.Context) map[string]bool {
 }
 
 // Recheck verifies this node as the target of a failover, for each running service whose spec, active node or files have changed.
-// Otherwise, it costs one stat call for each of those files. Only one goroutine may call it.
-func (v *Verifier) Recheck(ctx context.Context) {
+// For a service that is active here, it verifies the standbys instead, because they cannot see this node's files change.
+// It reports whether a service is left for a later call. Only one goroutine may call it.
+func (v *Verifier) Recheck(ctx context.Context) (pending bool) {
 	if len(v.BlockingFailures()) > 0 {
 		v.exchange(ctx) // a node may have missed a failure, or its end
 	}
 	if open := v.current().Open; len(open) > 0 && v.Cluster.Snapshot().Joined() {
 		v.setOpen(ctx, verify.StillInSpec(open, v.spec()))
 	}
-	due := v.outdated(ctx)
-	if len(due) == 0 {
-		return
+	st := v.Cluster.Snapshot().State()
+	due := v.outdated(st)
+	if !slices.Contains(slices.Collect(maps.Values(due)), true) {
+		return len(due) > 0
 	}
 	select {
 	case v.turn <- struct{}{}:
 		defer func() { <-v.turn }()
 	default:
-		return
+		return true
 	}
 	f := verify.Facts{Now: time.Now(), Spec: v.spec()}
 	var err error
 	if f.Status, err = v.Reporter.Status(ctx, api.StatusQuery{Local: true}); err != nil {
-		return // the daemon is stopping
+		return false // the daemon is stopping
 	}
 	var names []string
 	for _, s := range f.Status.Services {
@@ -102,38 +112,35 @@ func (v *Verifier) Recheck(ctx context.Context) {
 		}
 	}
 	if len(names) == 0 {
-		return
+		return true
 	}
 	slices.SortStableFunc(names, func(a, b string) int { return v.checked[a].at.Compare(v.checked[b].at) })
 	names = names[:min(len(names), servicesPerRound)]
-	byActive, passed := map[string][]string{}, map[string]verify.Passed{}
-	for _, name := range names {
-		c := v.checked[name]
-		byActive[c.active], passed[name] = append(byActive[c.active], name), c.passed
-	}
-	var actives []source
-	for name, services := range byActive {
-		if name != v.Self {
-			actives = append(actives, source{name: name, services: services})
-		}
-	}
+	others, judged := v.participants(st, names)
 	here := v.collectFor(ctx, api.VerifyFactsRequest{Services: names, BeforeMove: true}, true)
 	here.Name = v.Self
 	asking, cancel := context.WithTimeout(ctx, collectTime)
 	defer cancel()
-	if f.Nodes = append(v.askAll(asking, actives, true), here); ctx.Err() != nil {
-		return
+	if f.Nodes = append(v.askAll(asking, others, true), here); ctx.Err() != nil {
+		return false
 	}
-	open := verify.Recheck(nil, f, v.Self, passed)
+	judge := func(open []api.VerifyFinding) []api.VerifyFinding {
+		for _, node := range slices.Sorted(maps.Keys(judged)) {
+			open = verify.Recheck(open, f, node, judged[node])
+		}
+		return open
+	}
+	open := judge(nil)
 	if len(open)+len(v.current().Open) > 0 {
 		v.exchange(ctx) // to build on the latest schedule
-		open = verify.Recheck(v.current().Open, f, v.Self, passed)
+		open = judge(v.current().Open)
 		v.setOpen(ctx, open)
 	}
 	failures := v.failuresHere(open)
 	for name, d := range here.Services {
 		c := v.checked[name]
-		c.at, c.inputs, c.failures = f.Now, d.Inputs, failures[name]
+		c.at, c.failures = f.Now, failures[name]
+		v.inputs.Store(name, d)
 		switch {
 		case c.failures > 0 && d.Why == "":
 			c.lasts = retryFailed
@@ -144,6 +151,34 @@ func (v *Verifier) Recheck(ctx context.Context) {
 			c.lasts, c.backoff = recheck, 0
 		}
 	}
+	return len(names) < len(due)
+}
+
+// participants returns the other nodes whose facts a recheck of some services needs, and the services to judge on each node.
+func (v *Verifier) participants(st *state.State, names []string) (others []source, judged map[string]map[string]verify.Passed) {
+	judged, failures := map[string]map[string]verify.Passed{}, v.failuresHere(v.current().Open)
+	for _, m := range st.Members {
+		if m.Removed {
+			continue
+		}
+		asked, services := source{name: m.Name}, map[string]verify.Passed{}
+		for _, name := range names {
+			switch c := v.checked[name]; {
+			case m.Name == v.Self:
+				if c.active != v.Self || failures[name] > 0 {
+					services[name] = c.passed
+				}
+			case m.Name == c.active:
+				asked.services = append(asked.services, name)
+			case c.active == v.Self && slices.Contains(c.spec.Nodes, m.Name) && m.Level >= cluster.LevelEvidence: // an older standby would not notice the repair
+				asked.services, services[name] = append(asked.services, name), verify.Passed{}
+			}
+		}
+		if judged[m.Name] = services; len(asked.services) > 0 {
+			others = append(others, asked)
+		}
+	}
+	return others, judged
 }
 
 // setOpen replaces the failures that have an alarm, on all reachable nodes.

@@ -34,6 +34,7 @@ type Verifier struct {
 	machine *collect.Machine
 	turn    chan struct{}       // held during a verification, so that the collectors' load is bounded
 	checked map[string]*checked // by service; only for Recheck
+	inputs  sync.Map            // by service: the *verify.Deployment of its last recheck, until one of its files changes
 	store
 }
 

@@ -114,6 +114,23 @@ func rejected(a *appProcess) Result {
 	return failIf(why != "", "%s rejects its configuration: %s", a.Kind, why).onlyWarnIf(a.uncertain() || len(a.Service.Volumes)+len(a.Service.Disks)+len(a.Service.Requires) > 0 && !a.Here.Active)
 }
 
+// sameAccessRules fails if the clients of the active node may be refused here.
+func sameAccessRules(a *appProcess) Result {
+	there := a.active().program(a.process.Name).App
+	if there == nil {
+		return skip("the active node has not reported its configuration")
+	}
+	need(a.Subject, a.Digest) // it is unknown if a file is missing or unreadable
+	need(a.Subject, there.Digest)
+	if a.Files == nil || there.Files == nil {
+		return result(api.VerifySkipped, a.Kind == Postgres || a.Kind == Redis, "a node with an older version does not report the access rules of %s", a.Kind)
+	}
+	both := maps.Clone(a.Files)
+	maps.Copy(both, there.Files)
+	differing := slices.DeleteFunc(slices.Sorted(maps.Keys(both)), func(file string) bool { return a.Files[file] == there.Files[file] })
+	return failIf(len(differing) > 0, "%s not the same as on the active node", listIs(differing))
+}
+
 func (a *appProcess) hasArg(names ...string) bool {
 	return slices.ContainsFunc(a.argv, func(arg string) bool { return slices.Contains(names, arg) })
 }
@@ -133,14 +150,12 @@ var appChecks = []Check{
 			return skip("the active node has not reported its configuration")
 		}
 		main := warnIf(need(a.Subject, a.Digest) != need(a.Subject, there.Digest), "%s, or a file that it includes, differs from the active node's", a.Config)
-		if a.Files == nil || there.Files == nil {
-			return worst(main, result(api.VerifySkipped, a.Kind == Postgres || a.Kind == Redis, "a node with an older version does not report the access rules of %s", a.Kind))
-		}
-		both := maps.Clone(a.Files)
-		maps.Copy(both, there.Files)
-		differing := slices.DeleteFunc(slices.Sorted(maps.Keys(both)), func(file string) bool { return a.Files[file] == there.Files[file] })
-		return worst(main, warnIf(len(differing) > 0, "%s not the same as on the active node", listIs(differing)))
+		return worst(main, sameAccessRules(a).onlyWarnIf(true))
 	}, configured...),
+	pack("app.access-rules", "pg_hba.conf, pg_ident.conf and the Redis ACL file match the active node's, apart from comment lines", "copy the correct version to the other nodes, or add this check to verify_ignore", Blocking, func(a *appProcess) Result {
+		// Servers that replicate their own data have rules that name each other.
+		return sameAccessRules(a).onlyWarnIf(len(a.Service.Volumes)+len(a.Service.Disks) == 0)
+	}, Postgres, Redis),
 	pack("app.listen-address", "The addresses that the application binds to exist", "bind to all addresses, or set the sysctl ip_nonlocal_bind = 1", Advisory, func(a *appProcess) Result {
 		return each(a.Subject, need(a.Subject, a.Binds), func(addr *netip.Addr) Result {
 			vip := slices.Contains(cluster.AddressesOf(slices.Concat(a.Service.VIPs, a.Service.FarVIPs)), *addr)

@@ -133,3 +133,26 @@ func TestStandbysRepeatACheckThatDidNotFinishAndAllReportIt(t *testing.T) {
 		awaitAlarm(w, a, alarm.VerifyFailed, "db on c")
 	})
 }
+
+func TestANewStandbyIsVerifiedWithinASecond(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		var unlicensed atomic.Value
+		unlicensed.Store("")
+		w.OnProgram("license", func(c bubble.Call) (int, string) {
+			if c.Node == unlicensed.Load() {
+				return 1, "no license"
+			}
+			return 0, ""
+		})
+		a, b, _ := startDB(w, `verify "license" { exec = ["/bin/true", "license"] }`, "")
+		for _, from := range []*bubble.Machine{a, b, a} {
+			unlicensed.Store(from.Name)
+			bubble.Do(from, api.OpSwitchover, api.MoveRequest{Service: "db"})
+			if time.Sleep(time.Second); a.Service("db").Protection == api.Protected {
+				w.Fatalf("db is protected by %s", from.Name)
+			}
+			unlicensed.Store("")
+			reasonWithin15s(w, api.ReasonVerifyFailed, false, a, b)
+		}
+	})
+}

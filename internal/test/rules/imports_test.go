@@ -157,7 +157,7 @@ var mayImport = map[string][]string{
 		"internal/daemon/preflight", "internal/daemon/site", "internal/daemon/snapshot", "internal/daemon/status", "internal/daemon/verify"},
 	"internal/daemon/jobs": {"cluster", "failover/supervise", "internal/api", "internal/base/cgroup", "internal/base/smallfile", "internal/daemon/commit",
 		"internal/daemon/peers", "internal/daemon/sandbox", "internal/daemon/snapshot", "internal/daemon/status", "replication/delta",
-		"replication/recorder"},
+		"replication/recorder", "internal/daemon/local", "replication/server"},
 	"internal/daemon/availability": {"failover/uptime", "internal/api", "internal/base/rt", "internal/base/smallfile", "internal/daemon/snapshot"},
 	"internal/daemon/output":       {"cluster", "failover/supervise/launch", "internal/api", "internal/daemon/snapshot"},
 	"internal/daemon/operate": {"cluster", "failover/decide", "netid/client", "internal/api", "internal/daemon/member", "internal/base/pki",

@@ -71,6 +71,7 @@ var appFaults = []fault{
 	planted("app.config-present", refuse, func(b *bed) { b.remove("etc/pg_hba.conf") }, postgres),
 	planted("app.config-present", refuse, appended("etc/sites/shop", "server { ssl_certificate_key\n \"shop.key\"; }"), nginx),
 	planted("app.config-present", refuse, func(b *bed) { b.remove("etc/main") }, redis),
+	planted("app.access-rules", refuse, appended("etc/pg_hba.conf", "host all all 10.0.0.0/24 md5"), postgres),
 	planted("app.config-same", warn, appended("etc/pg_hba.conf", "host all all 10.0.0.0/24 md5"), postgres),
 	planted("app.config-same", warn, func(b *bed) { b.file("etc/pg_ident.conf", "map root postgres") }, postgres),
 	planted("app.config-same", warn, func(b *bed) { b.file("etc/admins", "eve") }, postgres, appended("etc/pg_hba.conf", "local all @admins peer")),

@@ -35,8 +35,8 @@ type Machine struct {
 	Statfs   func(string, *unix.Statfs_t) error
 	Adjtimex func(*unix.Timex) (int, error)
 
-	running  atomic.Int32 // collectors, including those that hang in a system call
-	statting sync.Map     // the paths for which Changed is waiting
+	running atomic.Int32 // collectors, including those that hang in a system call
+	stamps  sync.Map     // the latest version of each input, by path
 }
 
 // Command is a program to run.
@@ -52,6 +52,7 @@ type Command struct {
 type Service struct {
 	Spec       *cluster.ServiceSpec
 	Active     bool
+	AllBlocks  bool // run all verify blocks despite BeforeMove
 	Unready    verify.Fact[string]
 	WriteRates []int64 // by volume, on the active node
 }
@@ -61,7 +62,7 @@ type Request struct {
 	Spec       *cluster.Spec
 	Services   []Service
 	BeforeMove bool // only what the blocking checks need
-	Recheck    bool // in addition, all verify blocks of the services, and Deployment.Inputs
+	Recheck    bool // in addition, Deployment.Inputs
 }
 
 // collection is one run of Collect. It reads what several services share only once.
@@ -164,7 +165,7 @@ func (c *collection) userChecks(ctx context.Context, slots chan struct{}, blocks
 	for _, v := range blocks {
 		env := []string{"HANODE_NODE=" + c.Env.Name, "HANODE_CHECK=" + v.Name}
 		if sv != nil {
-			if !v.RunsOn(sv.Active) || c.BeforeMove && !c.Recheck && (sv.Active || !v.BeforeMove) {
+			if !v.RunsOn(sv.Active) || c.BeforeMove && !sv.AllBlocks && (sv.Active || !v.BeforeMove) {
 				continue
 			}
 			env = append(env, "HANODE_SERVICE="+sv.Spec.Name, "HANODE_ROLE="+map[bool]string{true: "active", false: "standby"}[sv.Active])

@@ -1,11 +1,30 @@
 package collect
 
-import "testing"
+import (
+	"context"
+	"testing"
 
-func TestAHungFileHidesNoOtherChange(t *testing.T) {
-	var m Machine
-	m.statting.Store("/hung", true)
-	if got := m.Changed(t.Context(), map[string]map[string]string{"db": {"/hung": "old"}, "web": {t.TempDir(): "old"}}); len(got) != 1 || !got["web"] {
-		t.Errorf("changed: %v", got)
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/daemon/verify"
+)
+
+func TestTheFilesThatAStartNeedsAreWatched(t *testing.T) {
+	for _, name := range []string{"opt/script", "opt/interpreter", "opt/libapp.so", "opt/license", "opt", "opt/unrelated"} {
+		b := newBed(t)
+		for _, file := range []string{"interpreter", "libapp.so", "license"} {
+			b.file("opt/"+file, "")
+		}
+		b.file("opt/script", "#!"+b.dir+"/opt/interpreter\n")
+		b.sv.Processes = []cluster.ProcessSpec{{Name: "script", Start: []string{b.dir + "/opt/script"}}, {Name: "elf", Start: []string{"/bin/true"}}}
+		b.sv.Verifies = []cluster.VerifySpec{{Name: "license", On: "standby", Exec: []string{"/bin/test", "-r", b.dir + "/opt/license"}}}
+		b.b.Run = func(context.Context, Command) (verify.Exit, error) {
+			return verify.Exit{Output: "\tlibapp.so => " + b.dir + "/opt/libapp.so (0x7f00)\n"}, nil
+		}
+		node := b.b.Collect(t.Context(), Request{Spec: b.f.Spec, Services: []Service{{Spec: b.sv, AllBlocks: true}}, BeforeMove: true, Recheck: true})
+		b.file("opt/unrelated", "")
+		b.chmod(name, 0o711)
+		if got := new(Machine).Changed(node.Services[b.sv.Name].Inputs); got != (name != "opt/unrelated") {
+			t.Errorf("after a change of %s, Changed returns %v", name, got)
+		}
 	}
 }

@@ -53,7 +53,11 @@ func (c *collection) program(ctx context.Context, sv *cluster.ServiceSpec, p *cl
 	}
 	c.dependsOn(sv, argv[0])
 	path := c.resolve(argv[0])
+	for dir := filepath.Dir(path); dir != "/"; dir = filepath.Dir(dir) {
+		c.dependsOn(sv, dir)
+	}
 	b := once(c, "executable "+path, func() executable { return c.executable(path) })
+	c.dependsOn(sv, b.shebang...)
 	out.Build, out.Format, out.Interpreter = b.build, b.format, b.interpreter
 	// The program of a unit may belong to the unit's user, and it names its own loader, which would run as root here.
 	if b.err != nil || p.Systemd != "" {
@@ -61,7 +65,7 @@ func (c *collection) program(ctx context.Context, sv *cluster.ServiceSpec, p *cl
 		out.Libraries, out.NoExec, out.Access, out.WorkDir, out.Writable = unknown, unknown, unknown, unknown, unknown
 		return out
 	}
-	out.Libraries = once(c, fmt.Sprint("libraries ", path, p.User, p.Group, p.Groups, p.Env["LD_LIBRARY_PATH"]), func() verify.Fact[string] { return verify.Of(c.libraries(ctx, path, b, p)) })
+	out.Libraries = verify.Of(c.libraries(ctx, sv, path, b, p))
 	mount, err := c.mountOf(path)
 	if out.NoExec = verify.Of("", err); slices.Contains(mount.Options, "noexec") {
 		out.NoExec.Value = fmt.Sprintf("%s is on %s, which is mounted with noexec", path, mount.Point)
@@ -99,6 +103,7 @@ type executable struct {
 	build, format, interpreter verify.Fact[string]
 	loader                     string // the dynamic loader
 	searchPath                 []string
+	shebang                    []string // the words after #!
 }
 
 var machines = map[string][]elf.Machine{"amd64": {elf.EM_X86_64, elf.EM_386}, "arm64": {elf.EM_AARCH64, elf.EM_ARM}}
@@ -120,7 +125,7 @@ func (c *collection) executable(path string) (b executable) {
 	emulated := len(c.glob("/proc/sys/fs/binfmt_misc/*")) > 2
 	switch line, _, _ := strings.Cut(string(head[:n]), "\n"); {
 	case strings.HasPrefix(line, "#!"):
-		b.interpreter = verify.Of(c.missingInterpreter(path, line[2:]))
+		b.interpreter, b.shebang = verify.Of(c.missingInterpreter(path, line[2:])), strings.Fields(line[2:])
 	case bytes.HasPrefix(head, []byte(elf.ELFMAG)):
 		b.readELF(f, path, c, emulated)
 	case n > 0 && emulated:
@@ -235,7 +240,7 @@ func (c *collection) tool(name string) string {
 }
 
 // libraries asks the program's dynamic loader, as ldd does, with the account of the process.
-func (c *collection) libraries(ctx context.Context, path string, b executable, p *cluster.ProcessSpec) (string, error) {
+func (c *collection) libraries(ctx context.Context, sv *cluster.ServiceSpec, path string, b executable, p *cluster.ProcessSpec) (string, error) {
 	if b.loader == "" {
 		return "", nil
 	}
@@ -252,7 +257,12 @@ func (c *collection) libraries(ctx context.Context, path string, b executable, p
 	if search != "" {
 		cmd.Env = append(cmd.Env, "LD_LIBRARY_PATH="+search)
 	}
-	exit, err := c.run(ctx, commandTime, cmd)
+	listed := once(c, fmt.Sprint("libraries ", cmd), func() verify.Fact[verify.Exit] { return verify.Of(c.run(ctx, commandTime, cmd)) })
+	if !listed.Known {
+		return "", errors.New(listed.Why)
+	}
+	exit := listed.Value
+	c.dependsOn(sv, strings.Fields(exit.Output)...)
 	for line := range strings.Lines(exit.Output) {
 		// glibc exits with 0 after "version `GLIBC_2.38' not found".
 		if strings.Contains(line, "not found") && !strings.Contains(line, "weak version") || exit.Code != 0 && strings.Contains(line, "shared librar") {
@@ -262,10 +272,10 @@ func (c *collection) libraries(ctx context.Context, path string, b executable, p
 			return firstLine(line), nil
 		}
 	}
-	if err == nil && exit.Code != 0 {
-		err = fmt.Errorf("%s --list failed: %s", b.loader, firstLine(exit.Output))
+	if exit.Code != 0 {
+		return "", fmt.Errorf("%s --list failed: %s", b.loader, firstLine(exit.Output))
 	}
-	return "", err
+	return "", nil
 }
 
 func (c *collection) loaderSearchesVolume() bool {

@@ -26,6 +26,11 @@ func (c *collection) deployment(ctx context.Context, s Service) verify.Deploymen
 	if len(sv.Processes) > 0 {
 		c.dependsOn(sv, systemInputs...)
 	}
+	for _, v := range sv.Verifies {
+		if s.AllBlocks && v.RunsOn(s.Active) {
+			c.dependsOn(sv, v.Exec...)
+		}
+	}
 	d := verify.Deployment{Problems: c.validate(ctx, sv)}
 	env := c.Env
 	if c.BeforeMove {
