@@ -2,28 +2,34 @@ package lab
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 const listeningService = `
 service "app" {
   nodes = ["a", "b"]
-  vip "10.0.0.61/24" {}
+  vip "10.0.9.61/24" {}
   volume "data" {
     path = "/srv/app"
   }
   process "app" {
-    start = ["/usr/local/bin/app", "-MIO::Socket::INET", "-e", "` + listenScript + `"]
+    start = ["/srv/bin/app", "-MIO::Socket::INET", "-e", "` + listenScript + `"]
     user  = "app"
+    dir   = "/srv/work"
   }
 }
 `
 
 const (
 	listenScript    = `$s = IO::Socket::INET->new(LocalPort => 5432, Listen => 5, ReuseAddr => 1) or die; sleep`
-	installListener = "install /usr/bin/perl /usr/local/bin/app"
+	installListener = "install -D /usr/bin/perl /srv/bin/app"
+	prepareListener = installListener + " && mkdir -p /srv/work && echo app:x:4242:4242::/:/bin/false >> /etc/passwd && " +
+		"ip link add clients up type veth peer name switch && ip link set switch up && ip address add 10.0.9.1/24 dev clients"
 )
 
 // brokenNeed breaks one thing that a failover needs. In alarm, HOST stands for the member.
@@ -38,13 +44,40 @@ var memberNeeds = []brokenNeed{
 	firewalled("incoming", "input", "tcp dport 7400 tcp flags == syn drop", "TCP connections fail from . to HOST"),
 	firewalled("outgoing", "output", "tcp dport 7400 tcp flags == syn reject with tcp reset", "TCP connections fail from HOST to"),
 	firewalled("large-packets", "input", "tcp dport 7400 meta length > 1400 drop", "TCP connections fail from . to HOST"),
+	firewalled("tls", "input", "tcp dport 7400 @ih,0,16 0x1603 drop", "TCP connections fail from . to HOST"),
+	firewalled("tls-reset", "input", "tcp dport 7400 @ih,0,16 0x1603 reject with tcp reset", "TCP connections fail from . to HOST"),
+	firewalled("udp", "output", "udp dport 7400 drop", "HOST is unreachable"),
 	{"log", "echo 2s > /etc/slow-log", "rm /etc/slow-log", "HOST cannot write to its Raft log"},
 }
 
+// whileRunning breaks a need with a shell script that runs in the background.
+func whileRunning(name, script, cleanup, alarm string) brokenNeed {
+	return brokenNeed{name, "cat > fault.sh <<'END'\n" + script + "\nEND\nsetsid bash fault.sh >/dev/null 2>&1 & echo $! > fault.pid", "kill $(cat fault.pid); " + cleanup, alarm}
+}
+
+// removeGate keeps detaching the first tcx program of eth0, and deleting the nftables gate that replaces it.
+var removeGate = fmt.Sprintf(`for i in $(seq 300); do
+perl -e '$attr = pack("L8", $ARGV[0], 0, %d, %d); syscall(%d, %d, $attr, 32)' $(ip -o link show eth0 | cut -d: -f1)
+tc qdisc del dev eth0 clsact; nft flush ruleset; sleep 0.2
+done`, unix.BPF_TCX_INGRESS, unix.BPF_F_BEFORE, unix.SYS_BPF, unix.BPF_PROG_DETACH)
+
+var activeNeeds = []brokenNeed{
+	{"active-uid", "sed -i s/:4242:4242:/:4243:4242:/ /etc/passwd", "sed -i s/:4243:4242:/:4242:4242:/ /etc/passwd", "app on .*4243"},
+	whileRunning("active-gate", removeGate, "true", "HOST.*packet gate"),
+}
+
 var standbyNeeds = []brokenNeed{
-	{"program", "rm /usr/local/bin/app", installListener, "HOST is not ready.*/usr/local/bin/app"},
-	{"library", removeLibrary, installListener, "app on HOST.*libq.so.6"},
-	{"permission", "chmod 700 /usr/local/bin/app", installListener, "app on HOST.*/usr/local/bin/app"},
+	whileRunning("gate", removeGate, "true", "HOST.*packet gate"),
+	whileRunning("hung-file-system", "exec 9<>/dev/fuse; mount -i -t fuse -o fd=9,rootmode=40000,user_id=0,group_id=0 hung /srv/work; exec sleep 60",
+		"umount -lc /srv/work", "HOST is not ready.*hung"),
+	{"interface", "ip link set clients down", "ip link set clients up", "HOST is not ready.*clients"},
+	{"directory", "rmdir /srv/work", "mkdir /srv/work", "HOST is not ready.*/srv/work"},
+	{"parent-directory", "chmod 700 /srv/bin", "chmod 755 /srv/bin", "app on HOST.*/srv/bin"},
+	{"noexec", "mount --bind -o noexec /srv/bin /srv/bin", "umount -l /srv/bin", "HOST.*/srv/bin/app"},
+	{"volume-server", "echo 1 > $(cat /var/lib/hanode/cgroup)/app.volumes/cgroup.freeze", "echo 0 > $(cat /var/lib/hanode/cgroup)/app.volumes/cgroup.freeze", "volume server\\|HOST.*in sync"},
+	{"program", "rm /srv/bin/app", installListener, "HOST is not ready.*/srv/bin/app"},
+	{"library", strings.ReplaceAll(removeLibrary, "/usr/local/bin", "/srv/bin"), installListener, "app on HOST.*libq.so.6"},
+	{"permission", "chmod 700 /srv/bin/app", installListener, "app on HOST.*/srv/bin/app"},
 	{"user", "sed -i s/^app:/gone:/ /etc/passwd", "sed -i s/^gone:/app:/ /etc/passwd", "HOST is not ready.*user"},
 	{"uid", "sed -i s/:4242:4242:/:4243:4242:/ /etc/passwd", "sed -i s/:4243:4242:/:4242:4242:/ /etc/passwd", "app on HOST.*4243"},
 	{"port", "setsid perl -MIO::Socket::INET -e '" + listenScript + "' >/dev/null 2>&1 & echo $! > rival", "kill $(cat rival)", "HOST is not ready.*port 5432"},
@@ -57,31 +90,60 @@ func TestVerifyEachBrokenNeedEndsProtection(t *testing.T) {
 	onlyForVerify(t)
 	o := forecastOffice(t, 30*time.Minute)
 	for host, unit := range map[string]string{nodeA: "hanode", nodeB: "hanode", witnessHost: "hanode-witness"} {
-		o.types(host, installListener+" && echo app:x:4242:4242::/:/bin/false >> /etc/passwd")
+		o.types(host, prepareListener)
 		o.types(host, fmt.Sprintf(`sed -i '/^ExecStart=/i Environment=HANODE_FAULT_DISK=/etc/slow-log' $(ls {/etc,/usr/lib}/systemd/system/%s.service 2>/dev/null) && systemctl restart %[1]s`, unit))
 		o.sees(nodeA, "hanode status", "quorum 3/3", time.Minute)
 	}
 	o.addsService(forecastCase{service: "app", spec: listeningService})
-	breaks := func(host, observer string, needs []brokenNeed) {
-		for _, n := range needs {
-			t.Run(host+"-"+n.name, func(t *testing.T) {
-				at := *o
-				at.T = t
-				at.sees(observer, "hanode status", "PROTECTED", time.Minute)
-				at.types(host, n.plant)
-				began := time.Now()
-				defer at.types(host, n.undo+"; "+map[bool]string{true: "true", false: "systemctl start hanode"}[host == witnessHost]) // a node with a stalled log exits
-				at.sees(observer, fmt.Sprintf(`sleep 0.3; s=$(hanode status; hanode alarm list --json); echo "$s"; ! grep -q PROTECTED <<<"$s" && grep -q '%s' <<<"$s" && echo NOTICED`,
-					strings.ReplaceAll(n.alarm, "HOST", host)), "NOTICED", 15*time.Second)
-				t.Logf("noticed after %.1f s", time.Since(began).Seconds())
-			})
-		}
-	}
-	breaks(witnessHost, nodeA, memberNeeds)
+	o.breaks(witnessHost, nodeA, memberNeeds)
 	for _, pair := range [][2]string{{nodeB, nodeA}, {nodeA, nodeB}} {
-		breaks(pair[0], pair[1], standbyNeeds)
-		breaks(pair[0], pair[1], memberNeeds)
+		t.Run(pair[0]+"-guard", func(t *testing.T) { // it is replaced, so protection does not end
+			at := *o
+			at.T = t
+			const guard = "$(find $(cat /var/lib/hanode/cgroup)/@guard -name cgroup.procs | xargs cat)"
+			at.types(pair[0], "echo "+guard+" > guard.pid; kill -STOP $(cat guard.pid)")
+			at.sees(pair[0], `sleep 0.3; test `+guard+` -ne $(cat guard.pid) && hanode alarm list`, "guard", 15*time.Second)
+		})
+		o.breaks(pair[1], pair[0], activeNeeds)
+		o.breaks(pair[0], pair[1], standbyNeeds)
+		o.breaks(pair[0], pair[1], memberNeeds)
 		o.protects("app")
 		o.types(pair[1], "hanode switchover app --yes")
 	}
+}
+
+// breaks breaks each need alone on a host, and expects the observer to report it within 15 s.
+func (o *office) breaks(host, observer string, needs []brokenNeed) {
+	for _, n := range needs {
+		o.Run(host+"-"+n.name, func(t *testing.T) {
+			at := *o
+			at.T = t
+			at.sees(observer, "hanode status", "PROTECTED", time.Minute)
+			at.types(host, n.plant)
+			began := time.Now()
+			defer at.types(host, n.undo+"; "+map[bool]string{true: "true", false: "systemctl start hanode"}[host == witnessHost]) // a node with a stalled log exits
+			at.sees(observer, fmt.Sprintf(`sleep 0.3; s=$(hanode status; hanode alarm list --json); echo "$s"; ! grep -q PROTECTED <<<"$s" && grep -q '%s' <<<"$s" && echo NOTICED`,
+				strings.ReplaceAll(n.alarm, "HOST", host)), "NOTICED", 15*time.Second)
+			t.Logf("noticed after %.1f s", time.Since(began).Seconds())
+		})
+	}
+}
+
+func TestVerifyEachBrokenNeedOfTheMySQLAgentEndsProtection(t *testing.T) {
+	onlyForVerify(t)
+	a := debianAgents[slices.IndexFunc(debianAgents, func(a debianAgent) bool { return a.name == "mysql" })]
+	if !isProgram(a.program) || !isProgram("/usr/lib/ocf/resource.d/heartbeat/mysql") {
+		t.Skip("needs mariadb-server and resource-agents")
+	}
+	o, install := agentOffice(t), "ln -s "+a.program+" /srv/mariadbd"
+	o.must(nodeA, a.setUp+"; "+install+"; "+a.first)
+	o.must(nodeB, a.setUp+"; "+install)
+	o.savesSpec("", strings.ReplaceAll(a.blocks, a.program, "/srv/mariadbd"))
+	o.types(nodeA, "hanode apply app.hcl --yes")
+	o.protects("app")
+	o.breaks(nodeB, nodeA, []brokenNeed{
+		{"uid", "sed -i s/^mysql:x:/mysql:x:1/ /etc/passwd", "sed -i s/^mysql:x:1/mysql:x:/ /etc/passwd", "app on HOST.*parameter user"},
+		{"program", "rm /srv/mariadbd", install, "app on HOST.*parameter binary"},
+		{"configuration", "mv /srv/my.cnf /srv/gone", "mv /srv/gone /srv/my.cnf", "app on HOST.*parameter config"},
+	})
 }

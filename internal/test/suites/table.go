@@ -139,7 +139,7 @@ var table = []entry{
 		{env: debs + "HANODE_FORECAST=${PROGRAMS:-all}", packages: lab, run: "TestForecastsOfRealPrograms", timeout: "1h"}}},
 	{suite, "claims", "5 min", "Random faults in simulated time, acting on what the status claims", "", []step{
 		{packages: "./internal/test/operations", run: "^TestClaimsHoldWhenActedOn$", timeout: "1h", flags: "-walk.seed ${SEED:-1} -walk.seeds ${RUNS:-100}"}}},
-	{suite, "verify", "10 min", "hanode verify with real faults and programs, and its cost", debian + ", " + history, []step{
+	{suite, "verify", "25 min", "hanode verify with real faults and programs, and its cost", debian + ", " + history, []step{
 		{shell: `[ -n "$HANODE_RELEASED" ] || ` + buildRelease("34251dde").shell},
 		{env: debs + "HANODE_VERIFY=${SERVICES:-20} HANODE_RELEASED=${HANODE_RELEASED:-$PWD/bin/34251dde/hanode}",
 			packages: lab, run: "^TestVerify", timeout: "1h", flags: serial}}},
@@ -218,6 +218,9 @@ var table = []entry{
 		demo(`scale --services "${SERVICES:-10 500}" --for ${DURATION:-10s} --profile "$PROFILE" ${HOT:+--hot} ` +
 			`--out "${OUT:-scale.json}"`)},
 	{bench, "idle", "1 min", "CPU and memory use of an idle cluster", "", demo(`idle --for ${DURATION:-20s} --profile "$PROFILE"`)},
+	{bench, "idle-ratio", "3 min", "CPU use of an idle cluster, compared with release b047245f", history, []step{
+		buildRelease("b047245f"),
+		{env: "HANODE_IDLE_AGAINST=$PWD/bin/b047245f", packages: lab, run: "^TestIdleCPUCompared", timeout: "1h"}}},
 	{bench, "volume", "1 h", "Volumes, compared with ext4, GlusterFS and PostgreSQL's replication", "glusterfs-server, postgresql",
 		volbench(`run ${QUICK:+--quick} --out "${OUT:-volume-bench.json}" --systems "$SYSTEMS" --workloads "$WORKLOADS" ` +
 			"${ROUNDS:+--rounds $ROUNDS}")},
