@@ -192,6 +192,7 @@ func (s *State) level(index uint64, c *Command) (Outcome, bool) {
 		}
 	}
 	if want > s.FeatureLevel {
+		s.Combining = s.CombiningAlerts()
 		s.FeatureLevel = want
 		s.event(index, c, "level", fmt.Sprint(want), "info", fmt.Sprintf("the cluster's feature level was raised to %d", want))
 	}

@@ -64,6 +64,7 @@ type State struct {
 	Guests       []Guest       `pb:"26"` // nodes of other sites, in the order in which they came
 	LastGuest    uint64        `pb:"27"` // how many ever came
 	Arbiter      *Arbiter      `pb:"28" json:",omitempty"`
+	Combining    []string      `pb:"29" json:",omitempty"` // see CombiningAlerts
 	compiled     *cluster.Spec // decoded Spec.Compiled
 }
 

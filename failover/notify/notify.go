@@ -1,7 +1,7 @@
-// Package notify keeps the alarms that stand on a node, and tells people of them as the spec's alerts say: it runs a program, posts to a URL (webhook), writes to a syslog or a console, or sends mail.
+// Package notify tracks a node's active alarms, and sends them to the alerts in the spec: programs, webhooks, syslog, consoles and mail.
 //
-// It never raises an alarm by itself and never decides what is one. After a restart of the daemon, active alarms
-// are sent again, and the others are reported as over (restart.go).
+// Callers raise and clear the alarms. After the daemon restarts, alarms that are still active are sent again, and those that
+// have cleared in the meantime are reported as over (restart.go).
 //
 // # What is told
 //
@@ -12,7 +12,7 @@
 //
 // A webhook is posted the same JSON; an answer of 200 to 299 means told. A syslog gets one line, mail goes to the machine's own mail server.
 //
-// The alarms of one incident are combined, as the caller of Fold specifies (fold.go).
+// Some alerts receive the alarms of one incident as one notification (fold.go).
 //
 // # Why it is correct
 //
@@ -106,7 +106,8 @@ func Check(a cluster.AlertSpec) error {
 }
 
 // SetSpec makes the alerts those of s. Alerts that Check refuses are left out and logged.
-func (n *Notifier) SetSpec(s *cluster.Spec) {
+// combined names the top-level alerts that combine the alarms of an incident even if s does not say so.
+func (n *Notifier) SetSpec(s *cluster.Spec, combined ...string) {
 	var alerts []alert
 	add := func(service string, list []cluster.AlertSpec) {
 		for _, a := range list {
@@ -114,6 +115,7 @@ func (n *Notifier) SetSpec(s *cluster.Spec) {
 				n.cfg.Log.Warn(err.Error(), "service", service)
 				continue
 			}
+			a.Combine = a.Combine || slices.Contains(combined, a.Name)
 			alerts = append(alerts, alert{service: service, spec: a})
 		}
 	}

@@ -55,13 +55,14 @@ type wanted struct {
 // wantedHere are the services that this node is to have, and whether the log has admitted this run.
 func (n *Node) wantedHere() (want []wanted, joined bool) {
 	type answer struct {
-		spec   *cluster.Spec
-		want   []wanted
-		joined bool
+		spec     *cluster.Spec
+		want     []wanted
+		joined   bool
+		combined []string
 	}
 	a := member.Ask(n.m, func(c *decide.Core) answer {
 		st := c.State()
-		out := answer{spec: st.Compiled(), joined: c.Joined()}
+		out := answer{spec: st.Compiled(), joined: c.Joined(), combined: st.CombiningAlerts()}
 		for i := range st.Services {
 			s := &st.Services[i]
 			if spec := out.spec.Service(s.Name); spec != nil && (s.Lock.Eligible.Has(c.Self()) || c.Holds(s.No)) {
@@ -71,7 +72,7 @@ func (n *Node) wantedHere() (want []wanted, joined bool) {
 		return out
 	})
 	if a.spec != nil {
-		n.alerts.SetSpec(a.spec)
+		n.alerts.SetSpec(a.spec, a.combined...)
 	}
 	return a.want, a.joined
 }
