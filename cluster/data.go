@@ -139,6 +139,8 @@ type Resync struct {
 	Rate       int64         `json:"rate"` // bytes/s
 	Left       time.Duration `json:"left"`
 	Files      int64         `json:"files"`
+
+	LaterVolumes int `json:"later_volumes,omitempty"` // not scanned yet, so TotalBytes omits them and Left is unknown
 }
 
 // CaughtUp says that a follower holds everything, durably, and that the active waits for it again (rule D6): it asks for InSync.

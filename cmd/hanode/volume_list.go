@@ -86,6 +86,8 @@ func replicaState(c api.Copy) string {
 	switch {
 	case c.State == "all":
 		return "in sync"
+	case c.Held:
+		return ui.ReplicaHeld
 	case c.State == "resync" && c.TotalBytes > 0:
 		text := fmt.Sprintf("catching up (%s of %s", human.Bytes(c.DoneBytes), human.Bytes(c.TotalBytes))
 		if c.RateBytes > 0 {
@@ -94,7 +96,7 @@ func replicaState(c api.Copy) string {
 		if c.EtaMs > 0 {
 			text += ", about " + ui.Span(c.EtaMs.D()) + " left"
 		}
-		return text + ")"
+		return text + ui.LaterVolumes(c.LaterVolumes) + ")"
 	case c.State == "resync":
 		return "catching up"
 	case c.State == "behind" && c.TotalBytes > c.DoneBytes:

@@ -110,7 +110,7 @@ var (
 			"that exist nowhere else.",
 		Action: "[Keep or discard those writes](../troubleshooting/storage-failures.md#a-replica-is-held)."})
 
-	RewindFailed = declare(Kind{Code: "rewind-failed", Severity: Crit,
+	RewindFailed = declare(Kind{Code: "rewind-failed", Severity: Crit, Ends: WithCopy,
 		Text: "{object} is down because its rewind cannot be completed: {why}",
 		Remedy: "fix the cause, for example by freeing disk space or by starting the node that has the restore point; hanode retries automatically. To see " +
 			"the attempts, run hanode explain {object}",

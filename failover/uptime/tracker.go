@@ -275,6 +275,16 @@ func (t *Tracker) DownSince(service string, now int64) int64 {
 	return 0
 }
 
+// ServedAgain returns when a service that went down at about the given time was next up for more than a moment, or 0.
+func (t *Tracker) ServedAgain(service string, after int64) int64 {
+	for _, p := range t.Timeline(service).Since(after) {
+		if p.State == Up && p.From > after && p.Until-p.From >= catchUp {
+			return p.From
+		}
+	}
+	return 0
+}
+
 // Downtime returns the downtime of an outage that was observed between two times, which may each be a little off.
 // It is 0 if the history has a gap there.
 func (t *Tracker) Downtime(service string, from, until int64) int64 {

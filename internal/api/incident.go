@@ -132,8 +132,18 @@ type Incident struct {
 	Alarms          List[IncidentAlarm] `json:"alarms"`            // its active alarms, counted by code
 	RecordedBy      List[string]        `json:"recorded_by"`
 
+	// Unserved has the periods in which up to 16 of its services were down. Nodes recognize the same outage by them.
+	Unserved []Unserved `json:"unserved,omitempty"`
+
 	Services []IncidentService `json:"services,omitempty"`
 	Timeline []IncidentEntry   `json:"timeline,omitempty"` // oldest first
+}
+
+// Unserved is the time from the first failure of a service in an incident to its last recovery.
+type Unserved struct {
+	Service string `json:"service"`
+	From    Time   `json:"from"`
+	Until   Time   `json:"until"` // null while it is down
 }
 
 // Active reports whether the incident has not ended.

@@ -76,6 +76,8 @@ type ResyncProgress struct {
 	TotalBytes int64  `json:"total_bytes"`
 	RateBytes  int64  `json:"rate_bytes"` // per second
 	EtaMs      Millis `json:"eta_ms"`     // -1: unknown
+
+	LaterVolumes int `json:"later_volumes,omitempty"` // see Copy
 }
 
 // Percent is the share that is done. It is below 100 while the resync lasts.

@@ -165,6 +165,7 @@ type SiteCopy struct {
 
 	LagKnown  bool            `json:"lag_known"`            // false: LagBytes and LagOps are only lower bounds
 	NoVolumes bool            `json:"no_volumes,omitempty"` // the service has nothing to replicate, and only Unable and Silent matter
+	Held      bool            `json:"held,omitempty"`       // see Copy
 	Silent    bool            `json:"silent,omitempty"`     // its node did not answer
 	Progress  *ResyncProgress `json:"progress,omitempty"`   // of a first copy or resync, once it is measured
 

@@ -277,6 +277,9 @@ type Copy struct {
 	RateBytes  int64  `json:"rate_bytes"`    // per second
 	EtaMs      Millis `json:"eta_ms"`        // -1: not known
 	Why        string `json:"why,omitempty"` // it cannot follow now
+
+	Held         bool `json:"held,omitempty"`          // see the alarm replica-held; State is then resync, away or unknown
+	LaterVolumes int  `json:"later_volumes,omitempty"` // volumes that the resync has not reached, and that TotalBytes omits
 }
 
 // SetAside is what a member held beyond the fork: kept, never merged by itself.

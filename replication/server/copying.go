@@ -117,6 +117,12 @@ func (c *copying) progress() *cluster.Resync {
 	}
 	out, speed := shown(c.from, c.done...), shown(c.from, recent...)
 	out.Rate, out.Left = speed.Rate, speed.Left
+	for _, p := range slices.Backward(c.done[min(1, len(c.done)):]) {
+		if p != (resync.Progress{}) {
+			break
+		}
+		out.LaterVolumes, out.Left = out.LaterVolumes+1, 0
+	}
 	return out
 }
 

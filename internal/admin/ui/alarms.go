@@ -54,6 +54,15 @@ func severityStyle(s string) style {
 // alarmsOnStatus draws the unacknowledged alarms that are not part of an incident, and says whether there are any.
 func alarmsOnStatus(w io.Writer, s *api.Status, l layout, o Options) bool {
 	open := slices.DeleteFunc(worstFirst(incident.Standalone(s)), func(a api.Alarm) bool { return a.AckedBy != "" })
+	if l.grouped { // there may be room for only one
+		urgency := func(a api.Alarm) int {
+			if a.Severity == "crit" || a.Code == "node-silent" || explainsDegraded(s, a) {
+				return 0
+			}
+			return 1
+		}
+		slices.SortStableFunc(open, func(a, b api.Alarm) int { return urgency(a) - urgency(b) })
+	}
 	if len(open) > 0 {
 		fmt.Fprintln(w)
 	}
@@ -61,7 +70,7 @@ func alarmsOnStatus(w io.Writer, s *api.Status, l layout, o Options) bool {
 	total, seen, drawn := countByCode(open), map[string]int{}, 0
 	for _, a := range open {
 		limit := l.alarms
-		if a.Severity == "crit" {
+		if a.Severity == "crit" || !l.grouped && explainsDegraded(s, a) {
 			limit = l.critical
 		}
 		if seen[a.Code]++; drawn >= limit || total[a.Code] > fewServices && seen[a.Code] > examples {
@@ -78,6 +87,13 @@ func alarmsOnStatus(w io.Writer, s *api.Status, l layout, o Options) bool {
 		fmt.Fprintf(w, "\n%s acknowledged (see hanode alarm list)\n", count(int64(acked), "alarm"))
 	}
 	return len(open) > 0
+}
+
+// explainsDegraded reports whether an alarm is about a service that is not protected. It may be the only text that says why.
+func explainsDegraded(s *api.Status, a api.Alarm) bool {
+	name, _, _ := strings.Cut(a.Object, "/")
+	v := s.Service(name)
+	return v != nil && v.Protection != api.Protected && a.Severity == "warn" && a.Code != "failed-over"
 }
 
 func alarmCounts(alarms []api.Alarm) string {

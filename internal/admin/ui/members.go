@@ -136,7 +136,7 @@ func links(m *api.Member) string {
 	}
 	text := fmt.Sprintf("%d/%d up", len(up), len(m.Links))
 	if len(up) > 0 && slices.Min(up) > 0 {
-		text += "  " + span(slices.Min(up).D().Round(10*time.Microsecond))
+		text += " " + span(slices.Min(up).D().Round(10*time.Microsecond))
 	}
 	return text
 }

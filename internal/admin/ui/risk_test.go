@@ -19,8 +19,8 @@ func TestAnAlarmIsDrawnAboveAnEndedIncident(t *testing.T) {
 	}
 }
 
-func TestEndedIncidentsDoNotDisplaceTheOnlyAlarm(t *testing.T) {
-	s := &api.Status{Cluster: api.Cluster{Quorum: true}, Alarms: []api.Alarm{{Code: "not-ready", Severity: "warn", Object: "db"}},
+func TestEndedIncidentsAndOtherWarningsDoNotHideWhyAServiceIsDegraded(t *testing.T) {
+	s := &api.Status{Cluster: api.Cluster{Quorum: true}, Alarms: []api.Alarm{{Code: "slow-log", Severity: "warn"}, {Code: "not-ready", Severity: "warn", Object: "db"}},
 		Services: []api.Service{{Name: "db", State: api.StateActive, Protection: api.Degraded}}}
 	for range screenLines {
 		s.Incidents = append(s.Incidents, api.Incident{ID: "I-1", Affected: 1, Ended: api.At(time.Unix(1, 0))})
@@ -38,5 +38,15 @@ func TestOnlyNodesThatRunAServiceAreListedAsActive(t *testing.T) {
 		if got := serviceRow(new(api.Status), v)[2].text; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
+	}
+}
+
+func TestAHeldOrFailedReplicaIsNotShownAsCatchingUp(t *testing.T) {
+	held := api.Copy{Member: "b", State: "resync", Held: true}
+	v := &api.Service{Name: "db", Standby: "b", StandbyState: "resync"}
+	failed := StandbyState(&api.Status{Alarms: []api.Alarm{{Code: "disk-failed", Object: "db", Member: "b"}}}, v)
+	v.Volumes = []api.Volume{{Copies: []api.Copy{held}}}
+	if got := [3]string{failed, StandbyState(new(api.Status), v), copyText(held)}; got != [3]string{"failed", "held", "b: held"} {
+		t.Error(got)
 	}
 }

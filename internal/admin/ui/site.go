@@ -73,7 +73,7 @@ func SiteFindings(v *api.SiteService) (found []string) {
 
 // ResyncText describes the first copy or resync of a replica; "": none is in progress.
 func ResyncText(k *api.SiteCopy) string {
-	if k.State != "resync" || !k.Fed {
+	if k.State != "resync" || !k.Fed || k.Held {
 		return ""
 	}
 	text := "progress and remaining time are unknown"
@@ -82,7 +82,7 @@ func ResyncText(k *api.SiteCopy) string {
 		if p.EtaMs >= 0 {
 			left = "about " + span(p.EtaMs.D()) + " left"
 		}
-		text = fmt.Sprintf("%d %% of %s at %s/s, %s", p.Percent(), human.Bytes(p.TotalBytes), human.Bytes(p.RateBytes), left)
+		text = fmt.Sprintf("%d %% of %s at %s/s%s, %s", p.Percent(), human.Bytes(p.TotalBytes), human.Bytes(p.RateBytes), LaterVolumes(p.LaterVolumes), left)
 	}
 	if k.Unable == "" {
 		text += "; its previous state can still be promoted"
@@ -128,7 +128,9 @@ func siteCopies(w io.Writer, s *api.SiteStatus, o Options) {
 	var rows [][]cell
 	for _, k := range s.Copies {
 		state := cell{clean(k.State), green}
-		if k.State != "follows" {
+		if k.Held {
+			state = cell{ReplicaHeld, red}
+		} else if k.State != "follows" {
 			state.style = amber
 		}
 		lacks := fmt.Sprintf("%s in %s", human.Bytes(k.LagBytes), count(k.LagOps, "operation"))

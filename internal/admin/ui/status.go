@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -233,6 +234,10 @@ func StandbyState(s *api.Status, v *api.Service) string {
 		return ""
 	case m != nil && (m.State == api.MemberDrained || m.State == api.MemberDraining):
 		return api.MemberDrained
+	case len(v.Volumes) > 0 && slices.ContainsFunc(v.Volumes[0].Copies, func(c api.Copy) bool { return c.Held && c.Member == v.Standby }):
+		return ReplicaHeld
+	case slices.ContainsFunc(s.Alarms, func(a api.Alarm) bool { return a.Code == "disk-failed" && a.Object == v.Name && a.Member == v.Standby }):
+		return "failed"
 	case v.StandbyState == "away":
 		return ReplicaState(v.StandbyState)
 	case v.StandbyState != "all":
@@ -419,17 +424,30 @@ func copyText(cp api.Copy) string {
 	switch {
 	case cp.Why != "":
 		return cp.Member + ": " + clean(cp.Why)
+	case cp.Held:
+		return cp.Member + ": " + ReplicaHeld
 	case cp.State == "resync" && cp.TotalBytes > 0:
 		t := fmt.Sprintf("%s: %d %% of %s, %s/s", cp.Member, 100*cp.DoneBytes/cp.TotalBytes, human.Bytes(cp.TotalBytes), human.Bytes(cp.RateBytes))
 		if cp.EtaMs >= 0 {
 			t += ", in sync in ~" + span(cp.EtaMs.D())
 		}
-		return t
+		return t + LaterVolumes(cp.LaterVolumes)
 	case cp.State == "behind" && cp.TotalBytes > 0:
 		return fmt.Sprintf("%s: %s behind", cp.Member, human.Bytes(cp.TotalBytes-cp.DoneBytes))
 	}
 	return cp.Member + ": " + ReplicaState(cp.State)
 }
+
+// LaterVolumes completes the progress of a resync that has not reached all volumes of its service.
+func LaterVolumes(n int) string {
+	if n == 0 {
+		return ""
+	}
+	return ", then " + count(int64(n), "more volume")
+}
+
+// ReplicaHeld is the state that screens show for a held replica.
+const ReplicaHeld = "held"
 
 // ReplicaState is the state of a replica as screens show it. JSON keeps the released values.
 func ReplicaState(state string) string {
@@ -484,7 +502,7 @@ func reasonText(r string, v *api.Service) string {
 		}
 		return "no-standby: no other node can take over"
 	case api.ReasonQuorumAtRisk:
-		return "quorum-at-risk: a member could not take part in a failover. See hanode alarm list"
+		return "quorum-at-risk: a failover may fail because a member cannot vote or connect. See hanode alarm list"
 	case api.ReasonCheckFailed:
 		return "check-failed: a check is failing, so clients may not be served. See hanode alarm list"
 	case api.ReasonNoSpareVote:

@@ -61,7 +61,9 @@ func (v *view) copyView(sv *api.Service, n api.VolumeNode) copyView {
 		}
 	}
 	out := copyView{VolumeNode: n, Word: ui.Word{Text: ui.ReplicaState(n.State), Tone: "warn"}}
-	if n.State == "all" && n.Why == "" {
+	if n.Copy.Held {
+		out.Word.Text = ui.ReplicaHeld
+	} else if n.State == "all" && n.Why == "" {
 		out.Word.Tone = "good"
 	}
 	for _, name := range action.ForReplica(sv, n.Node, n.State) {

@@ -78,6 +78,9 @@ func (v *view) siteService(st *api.SiteStatus, sv api.SiteService) siteService {
 		if c.Service != sv.Name {
 			continue
 		}
+		if c.Held {
+			c.State = ui.ReplicaHeld
+		}
 		at := place{c.Node, ui.ReplicaState(c.State), toneOf(c.State)}
 		if c.NoVolumes && c.Unable == "" {
 			at = place{c.Node, "ready", "good"}

@@ -235,7 +235,7 @@ func TestAnOrderIsPlannedGivenWithItsBaseAndFollowed(t *testing.T) {
 	c := run(t, Config{Clusters: oneCluster(f), Log: slog.New(slog.NewJSONHandler(log, nil))}, "operate")
 	base := regexp.MustCompile(`name="base" value="(\d+)"`)
 	_, dialog := c.get(t, "/c/lab/order?do=switchover&service=db")
-	for _, want := range []string{"hanode switchover db", "Expected outage: <b>unknown</b>", "hold new writes", "nothing"} {
+	for _, want := range []string{"hanode switchover db", "Expected outage: <b>unknown</b>", "hold new writes", "<b>At risk:</b> nothing</p>"} {
 		if !strings.Contains(dialog, want) {
 			t.Errorf("the dialog does not say %q:\n%s", want, dialog)
 		}

@@ -12,6 +12,7 @@ import (
 type History interface {
 	DownSince(service string) time.Time                           // zero: it is not known to be down
 	Downtime(service string, from, until time.Time) time.Duration // 0: unknown
+	ServedAgain(service string, after time.Time) time.Time        // zero: no recovery is recorded
 }
 
 // How long a service may be starting or moving, without serving clients, before it counts as down.
@@ -74,6 +75,11 @@ func (t *Tracker) measureOutages(now time.Time) {
 	}
 	for name, k := range t.services {
 		if o := k.latest.outageOf(name); o.isOpen() || o != nil && t.observed.Sub(o.Until) < blip {
+			if o.Unknown { // it may have ended while this daemon was not running
+				if at := t.History.ServedAgain(name, o.Since); !at.IsZero() && at.Before(cmp.Or(o.Until, now)) {
+					o.Until, o.Clients, t.changed = at, api.ClientsServed, true
+				}
+			}
 			recorded := t.History.Downtime(name, o.Began, cmp.Or(o.Until, now))
 			o.Recorded, t.changed = recorded, t.changed || !o.isOpen() && recorded != o.Recorded
 		}

@@ -245,6 +245,8 @@ func (r *reading) failedServices() *api.Headline {
 		h.Title = "The move of " + services(failed) + " has not finished."
 	case overdue:
 		h.Title = services(failed) + agree(failed, " is", " are") + " not ready on " + list(places, "and") + "."
+	case len(places) == 0 && len(r.Cluster.UnreachableSites) > 0:
+		h.Title = "No reachable node is running " + services(failed) + "."
 	case len(places) == 0:
 		h.Title = "No node is running " + services(failed) + "."
 	default:
@@ -308,8 +310,12 @@ func (r *reading) partition() *api.Headline {
 		Title: a + " and " + b + " cannot reach each other.", Detail: r.withoutFailover(), Action: checkPartition(a, b)}
 }
 
-func ofIncident(in *api.Incident, level string) *api.Headline {
-	return &api.Headline{Level: level, Cause: in.Cause, Object: in.Object, Incident: in.ID, Title: in.Title, Detail: in.Summary}
+func (r *reading) ofIncident(in *api.Incident, level string) *api.Headline {
+	h := &api.Headline{Level: level, Cause: in.Cause, Object: in.Object, Incident: in.ID, Title: in.Title, Detail: in.Summary}
+	if (in.Cause == api.CauseNode || in.Cause == api.CauseWitness) && r.Member(in.Object) == nil {
+		h.Title = in.Object + " was unreachable and has been removed from the cluster."
+	}
+	return h
 }
 
 // unreviewed is a fault that is over, but interrupted services and has not been acknowledged.
@@ -321,7 +327,7 @@ func (r *reading) unreviewed() *api.Headline {
 		}
 	}
 	if newest != nil {
-		h := ofIncident(newest, api.LevelWarn)
+		h := r.ofIncident(newest, api.LevelWarn)
 		h.Action = "Review incident " + newest.ID + ", then acknowledge it."
 		if newest.Active() && len(newest.Actions) > 0 {
 			h.Action = newest.Actions[0]
@@ -343,10 +349,16 @@ func (r *reading) unreviewed() *api.Headline {
 func (r *reading) critical() *api.Headline { return r.alarmOf(r.Alarms, alarm.Crit) }
 func (r *reading) warning() *api.Headline  { return r.alarmOf(r.Alarms, alarm.Warn) }
 
+// replicaFaults complete the titles of the alarms that a node raises about its own replica.
+var replicaFaults = map[string]string{alarm.DiskFailed.Code: "has failed", alarm.ReplicaHeld.Code: "is held"}
+
 // alarmOf names the first unacknowledged alarm of a severity. It skips failed-over, which describes the past, and
 // node-silent, which lostNodes judges from newer information.
 func (r *reading) alarmOf(alarms []api.Alarm, severity string) *api.Headline {
 	i := slices.IndexFunc(alarms, func(a api.Alarm) bool {
+		if a.Code == alarm.Down.Code && slices.Contains(r.served, a.Object) { // its node is about to clear it
+			return false
+		}
 		return a.Severity == severity && a.AckedBy == "" && a.Code != alarm.FailedOver.Code && a.Code != alarm.NodeSilent.Code
 	})
 	if i < 0 {
@@ -357,8 +369,12 @@ func (r *reading) alarmOf(alarms []api.Alarm, severity string) *api.Headline {
 	if a.Member != "" && a.Member != subject {
 		subject += " (reported by " + a.Member + ")"
 	}
+	title := "The alarm " + a.Code + " is active for " + subject + "."
+	if state := replicaFaults[a.Code]; state != "" {
+		title = "The replica of " + a.Object + " on " + cmp.Or(a.Member, r.Node) + " " + state + "."
+	}
 	return &api.Headline{Level: severity, Cause: api.CauseAlarm, Object: a.Object, Incident: a.Incident,
-		Title: "The alarm " + a.Code + " is active for " + subject + ".", Detail: period(clip(a.Text)), Action: instruction(a.Remedy)}
+		Title: title, Detail: period(clip(a.Text)), Action: instruction(a.Remedy)}
 }
 
 // news is the latest of the recent planned moves and the harmless incidents.
@@ -366,7 +382,7 @@ func (r *reading) news() (h *api.Headline) {
 	newest := r.At.Add(-newsFor)
 	for i := range r.Incidents {
 		if in := &r.Incidents[i]; in.AckedBy == "" && in.Ended.After(newest) {
-			newest, h = in.Ended.Time, ofIncident(in, api.LevelInfo)
+			newest, h = in.Ended.Time, r.ofIncident(in, api.LevelInfo)
 		}
 	}
 	var last *api.LastMove
@@ -406,7 +422,7 @@ func (r *reading) inTransit() *api.Headline {
 	}
 	for i := range r.Incidents {
 		if in := &r.Incidents[i]; in.Active() && in.Down > 0 {
-			h := ofIncident(in, api.LevelWarn)
+			h := r.ofIncident(in, api.LevelWarn)
 			h.Action = explainService(r.starting[0])
 			return h
 		}
@@ -461,6 +477,7 @@ var reasonTitles = map[string]string{
 	api.ReasonCheckFailed:       "A check of %s is failing.",
 	api.ReasonSiteSilent:        "The other site has not reported on %s.",
 	api.ReasonRemoteResync:      "The remote replica of %s is not in sync.",
+	api.ReasonRemoteUnable:      "The other site cannot take over %s.",
 	api.ReasonRemoteBehind:      "The remote replica of %s is behind.",
 	api.ReasonRemoteUnreachable: "The remote replica of %s is unreachable.",
 }
@@ -481,10 +498,15 @@ func (r *reading) degraded() *api.Headline {
 	switch votes := r.Cluster.Votes.Total; {
 	case len(all) == 0 && len(exposed) > 0:
 		return r.maintenance()
-	case votes > 0 && votes < 3:
+	case votes > 0 && votes < 3 && len(r.named(remoteFault)) == 0:
 		return &api.Headline{Level: api.LevelWarn, Cause: api.CauseDegraded, Object: r.Cluster.Name, Title: "The cluster has too few voters to fail over."}
 	case len(all) == 0:
 		return nil
+	}
+	if votes := r.Cluster.Votes.Total; votes > 0 && votes < 3 { // the other site is the only protection that these services have
+		first := r.Service(r.named(remoteFault)[0])
+		return &api.Headline{Level: api.LevelWarn, Cause: api.CauseDegraded, Object: first.Name, Action: "Run hanode site status.", Detail: first.Remote.Text,
+			Title: strings.Replace(reasonTitles[first.Remote.State], "%s", services(r.withReason(first.Remote.State)), 1)}
 	}
 	worst := slices.IndexFunc(all, func(name string) bool { return r.Service(name).EffectiveOutlook().IsDown() })
 	first := r.Service(all[max(0, worst)])
@@ -510,6 +532,10 @@ func (r *reading) degraded() *api.Headline {
 		}
 	}
 	return h
+}
+
+func remoteFault(v *api.Service) bool {
+	return v.Remote != nil && reasonTitles[v.Remote.State] != "" && slices.Contains(v.ProtectionReasons, v.Remote.State)
 }
 
 // quorumRisk names the reachable members that cannot take part in a failover.

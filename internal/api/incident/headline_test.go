@@ -48,6 +48,9 @@ func TestTheHeadlineNamesTheCauseAndSaysWhetherClientsAreServed(t *testing.T) {
 		{1, func(w *world) {
 			w.status.Alarms = []api.Alarm{{Code: "volume", Severity: "crit", Object: "s1", Member: "b"}}
 		}, "crit", api.ClientsServed, "The alarm volume is active for s1 (reported by b). s1 is serving clients."},
+		{1, func(w *world) {
+			w.status.Alarms = []api.Alarm{{Code: "down", Severity: "crit", Object: "s1", Member: "a"}}
+		}, "ok", api.ClientsServed, "All members are up. s1 is serving clients."},
 		{1, away(api.StateActive), "ok", api.ClientsServed, "All members are up. s1 is serving clients."},
 		{1, away(""), "unknown", api.ClientsUnknown, "All members are up. It is unknown whether s1 is serving clients."},
 		{1, func(w *world) {
@@ -166,5 +169,13 @@ func TestAFailoverAfterARelapseDoesNotCountTheFirstOutageTwice(t *testing.T) {
 	w.Moved(Move{Service: "s1", From: "a", To: "b", Reason: ServiceFailed, Decision: "D-1", Zero: zero}, w.now)
 	if got := w.only().LongestOutageMs.D(); got > w.now.Sub(zero) {
 		t.Errorf("an outage of %v within %v", got, w.now.Sub(zero))
+	}
+}
+
+func TestTheHeadlineDoesNotSayThatARemovedMemberHasRejoined(t *testing.T) {
+	s := &api.Status{At: api.At(start), Cluster: api.Cluster{Quorum: true},
+		Incidents: []api.Incident{{Cause: api.CauseNode, Object: "a", Ended: api.At(start), Title: "a restarted and has rejoined the cluster."}}}
+	if got := Headline(s).Title; got != "a was unreachable and has been removed from the cluster." {
+		t.Error(got)
 	}
 }

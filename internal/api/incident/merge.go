@@ -24,8 +24,33 @@ func sameIncident(a, b *api.Incident, slack time.Duration) bool {
 		return false
 	case a.Cause == api.CauseQuorum && b.Cause == api.CauseQuorum:
 		return true
+	case sameOutage(a, b) || sameOutage(b, a):
+		return true
 	}
 	return a.Object == b.Object && (a.Cause == b.Cause || isolated(a, b) || isolated(b, a))
+}
+
+// sameOutage reports whether a record of failed services only repeats outages that another record has. A node that starts
+// during an outage has not seen its cause.
+func sameOutage(late, other *api.Incident) bool {
+	isNew := func(u api.Unserved) bool {
+		return !slices.ContainsFunc(other.Unserved, func(o api.Unserved) bool {
+			return o.Service == u.Service && !u.From.Before(o.From.Add(-mergeSlack)) && (o.Until.IsZero() || u.From.Before(o.Until.Time))
+		})
+	}
+	return late.Cause == api.CauseService && len(late.Unserved) > 0 && !slices.ContainsFunc(late.Unserved, isNew)
+}
+
+// unserved lists the outages that are long enough for another node to record as failures. All nodes choose the same ones.
+func (r *record) unserved() (out []api.Unserved) {
+	const mostListed = 16
+	for _, o := range r.Services {
+		if o.Clients != api.ClientsUnknown && (o.isOpen() || o.Until.Sub(o.Began) >= downAfter) {
+			out = append(out, api.Unserved{Service: o.Name, From: api.At(o.Began), Until: api.At(o.Until)})
+		}
+	}
+	slices.SortFunc(out, func(a, b api.Unserved) int { return cmp.Compare(a.Service, b.Service) })
+	return slices.Clone(out[:min(len(out), mostListed)])
 }
 
 // Merge combines the records of several nodes into one incident for each fault, the newest first. The result does not
@@ -83,7 +108,9 @@ func ofItself(in *api.Incident) bool {
 
 // compareKnowledge sorts the best informed record first. A node knows least about its own absence.
 func compareKnowledge(a, b api.Incident) int {
-	return cmp.Or(compareBool(ofItself(&a), ofItself(&b)), cmp.Compare(b.Affected, a.Affected), compareSeverity(a.Severity, b.Severity), slices.Compare(a.RecordedBy, b.RecordedBy))
+	return cmp.Or(compareBool(ofItself(&a), ofItself(&b)), cmp.Compare(b.Affected, a.Affected),
+		compareBool(a.Cause == api.CauseService, b.Cause == api.CauseService), compareBool(a.LongestOutageMs < 0, b.LongestOutageMs < 0),
+		compareSeverity(a.Severity, b.Severity), slices.Compare(a.RecordedBy, b.RecordedBy))
 }
 
 func absorb(into, other *api.Incident) {

@@ -124,9 +124,9 @@ func (o *outage) reopen(since time.Time) {
 func (o *outage) view(now time.Time) api.IncidentService {
 	out := api.IncidentService{Name: o.Name, From: o.From, To: o.To, Decision: o.Decision, Clients: o.Clients, Began: api.At(o.Began), OutageMs: api.NotKnown,
 		Lost: strings.Join(o.Lost, "; later, "), Note: o.Note}
-	if !o.Unknown && o.Clients != api.ClientsUnknown {
+	if (!o.Unknown || o.Recorded > 0) && o.Clients != api.ClientsUnknown {
 		out.OutageMs, out.Measured = api.Ms(o.Earlier+max(0, cmp.Or(o.Until, now).Sub(o.Since))), o.Measured && !o.Estimated
-		if o.Recorded > 0 && (!out.Measured || o.Relapses > 0) { // the history takes the length of a single move from its decision too
+		if o.Recorded > 0 && (!out.Measured || o.Unknown || o.Relapses > 0) { // the history takes the length of a single move from its decision too
 			out.OutageMs, out.Measured = api.Ms(o.Recorded), false
 		}
 	}
@@ -272,6 +272,7 @@ func (r *record) view(self string, now time.Time, full bool) api.Incident {
 		for _, o := range r.Services {
 			in.Services = append(in.Services, o.view(now))
 		}
+		in.Unserved = r.unserved()
 		r.summarize(&in)
 	}
 	in.Severity, in.AckedBy, in.AckedAt = r.Severity, r.AckedBy, api.At(r.AckedAt)

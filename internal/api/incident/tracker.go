@@ -79,7 +79,9 @@ func NewTracker(self string, saved []byte) (*Tracker, error) {
 				k.latest = r
 			}
 			r.byService[o.Name] = o
-			o.Unknown = o.Unknown || o.isOpen()
+			if o.isOpen() {
+				o.Unknown, o.Recorded = true, 0
+			}
 		}
 	}
 	return t, nil

@@ -41,6 +41,13 @@ func (h *History) DownSince(service string) time.Time {
 	return api.Stamp(h.tracker.DownSince(service, time.Now().UnixMilli())).Time
 }
 
+// ServedAgain returns when an outage of a service ended, or the zero time if no recovery is recorded.
+func (h *History) ServedAgain(service string, after time.Time) time.Time {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return api.Stamp(h.tracker.ServedAgain(service, after.UnixMilli())).Time
+}
+
 // Downtime returns for how long a service was down between two times, or 0 if that is unknown.
 func (h *History) Downtime(service string, from, until time.Time) time.Duration {
 	h.mu.Lock()

@@ -118,9 +118,14 @@ func volumesOf(snap *snapshot.Snapshot, out *api.Service, own *replicaReport) {
 	}
 	out.Position = PositionOf(st.Pos)
 	out.Suspensions.Count = int(st.Suspended)
+	isMember := func(name string) bool { return snap.State().MemberByName(name) != nil }
 	var copies []api.Copy
 	for _, name := range d.Spec.Nodes {
-		copies = append(copies, CopyOf(&d, &st, name))
+		c := CopyOf(&d, &st, name)
+		if !isMember(name) {
+			c.Why = "not a member of the cluster"
+		}
+		copies = append(copies, c)
 	}
 	for _, r := range st.Replicas {
 		out.LagBytes = max(out.LagBytes, r.LagBytes)
@@ -142,7 +147,7 @@ func volumesOf(snap *snapshot.Snapshot, out *api.Service, own *replicaReport) {
 	}
 	if out.Standby == "" && out.Active != "" {
 		for _, c := range copies {
-			if c.Member != out.Active {
+			if c.Member != out.Active && isMember(c.Member) {
 				out.Standby, out.StandbyState = c.Member, c.State
 				break
 			}
@@ -153,6 +158,7 @@ func volumesOf(snap *snapshot.Snapshot, out *api.Service, own *replicaReport) {
 // CopyOf words one copy: what the log says, and what the active's server sees or the own one does.
 func CopyOf(d *Data, st *server.Status, name string) api.Copy {
 	c := api.Copy{Member: name, State: "unknown", EtaMs: -1}
+	c.Held = name == d.Self && st.Role == "standby" && st.Own.Why != ""
 	if name == d.Self && st.Distrusted != "" && st.Own.Resync == nil {
 		c.Why = "changed outside hanode"
 		return c
@@ -183,7 +189,7 @@ func CopyOf(d *Data, st *server.Status, name string) api.Copy {
 		c.Why = r.Why
 	}
 	if p := r.Resync; p != nil {
-		c.Why = ""
+		c.Why, c.LaterVolumes = "", p.LaterVolumes
 		c.State, c.DoneBytes, c.TotalBytes, c.RateBytes = "resync", p.DoneBytes, p.TotalBytes, p.Rate
 		if p.Left > 0 {
 			c.EtaMs = api.Ms(p.Left)
@@ -228,7 +234,8 @@ func otherVolumes(st *api.Status, others map[string]*api.Status) {
 				}
 			}
 		}
-		gather(s.Volumes)
+		own := s.Volumes
+		gather(own)
 		for _, name := range s.Nodes {
 			if o := of(name); o != nil && name != self {
 				gather(o.Volumes)
@@ -247,13 +254,27 @@ func otherVolumes(st *api.Status, others map[string]*api.Status) {
 			s.Volumes[v].SetAside = aside[s.Volumes[v].Name]
 			for k := range s.Volumes[v].Copies {
 				c := &s.Volumes[v].Copies[k]
-				if c.State != "resync" || c.TotalBytes > 0 || c.Member == self {
-					continue
-				}
-				if o := of(c.Member); o != nil && v < len(o.Volumes) && k < len(o.Volumes[v].Copies) && o.Volumes[v].Copies[k].TotalBytes > 0 {
-					*c = o.Volumes[v].Copies[k]
+				if c.Member == self {
+					addOwnView(c, own)
+				} else if o := of(c.Member); o != nil {
+					addOwnView(c, o.Volumes)
 				}
 			}
+		}
+	}
+}
+
+// addOwnView adds what only the node of a replica knows. volumes are from that node, and all have the same replicas.
+func addOwnView(c *api.Copy, volumes []api.Volume) {
+	if len(volumes) == 0 {
+		return
+	}
+	for _, own := range volumes[0].Copies {
+		if own.Member != c.Member {
+			continue
+		}
+		if c.Held = own.Held; c.State == "resync" && c.TotalBytes == 0 && own.TotalBytes > 0 {
+			*c = own
 		}
 	}
 }

@@ -130,8 +130,8 @@ func (p *play) screens(f Fault) (shown string, facts []byte) {
 	if f.Name == "nodes-cut" {
 		p.until("the incident", 30*time.Second, func() bool { return p.fullStatus(on).Headline.Incident != "" })
 	}
-	p.ackMachineAlarms(on)
-	shown = withoutMachine(p.typed(on, "status")) + "\n" + p.typed(on, "explain", serviceName)
+	hideCount := p.ackMachineAlarms(on)
+	shown = withoutMachine(p.typed(on, "status"), hideCount) + "\n" + p.typed(on, "explain", serviceName)
 	p.agrees(on, f, shown)
 	if *updateScreens {
 		facts = p.factsOf(on)
@@ -168,22 +168,21 @@ func (s status) silent(name string) bool {
 // ofMachine are alarms about the machine that runs the lab, and about what an earlier fault has done to a daemon.
 var ofMachine = []string{"profile-not-kept", "slow-log", "disk-space", "clock", "late", "unwell"}
 
-// ackMachineAlarms keeps these alarms out of the headline.
-func (p *play) ackMachineAlarms(host string) {
+// ackMachineAlarms keeps these alarms out of the headline. It reports whether no other alarm is acknowledged.
+func (p *play) ackMachineAlarms(host string) (onlyThose bool) {
 	var st api.Status
 	out, _ := p.command(p.ctx, host, "status", "--json") // it exits with 4 without a quorum
-	if json.Unmarshal(out, &st) != nil || !st.Cluster.Quorum {
-		return
-	}
+	p.must(json.Unmarshal(out, &st))
 	for _, a := range st.Alarms {
-		if a.AckedBy == "" && slices.Contains(ofMachine, a.Code) {
+		if st.Cluster.Quorum && a.AckedBy == "" && slices.Contains(ofMachine, a.Code) {
 			_, _ = p.command(p.ctx, host, "alarm", "ack", a.Code) // it may have cleared
 		}
 	}
+	return !slices.ContainsFunc(st.Alarms, func(a api.Alarm) bool { return a.AckedBy != "" && !slices.Contains(ofMachine, a.Code) })
 }
 
 // withoutMachine leaves these alarms out of a screen.
-func withoutMachine(screen string) string {
+func withoutMachine(screen string, hideCount bool) string {
 	var out []string
 	skip := false
 	for _, l := range strings.Split(screen, "\n") {
@@ -192,7 +191,7 @@ func withoutMachine(screen string) string {
 		} else if l == "" {
 			skip = false
 		}
-		if !skip && !strings.HasSuffix(l, "acknowledged (see hanode alarm list)") {
+		if !skip && !(hideCount && strings.HasSuffix(l, "acknowledged (see hanode alarm list)")) {
 			out = append(out, l)
 		}
 	}

@@ -61,6 +61,9 @@ func TestARestoredReplicaStartsWithTheRemedyOfTheStatus(t *testing.T) {
 		w.Until("a runs the service", func() bool { return w.RunsOn("db") == "a" })
 		b.Start()
 		w.Until("b is held", func() bool { return hasAlarm(b, alarm.ReplicaHeld, "") })
+		for _, m := range []*bubble.Machine{a, b} {
+			w.Until(m.Name+" shows that", func() bool { return m.Service("db").Volumes[0].Copies[1].Held })
+		}
 		awaitOrders(w, b, "later")
 		bubble.Do(b, api.OpVolume, api.VolumeRequest{Order: api.Order{Discard: []string{"db"}}, Action: api.VolumeResync, Service: "db"})
 		awaitOrders(w, b, "first")
