@@ -134,6 +134,7 @@ type Standing struct {
 	// InRepair: a resync or undo is incomplete. Unless WhyNot is set, a promotion rolls back to the
 	// last consistent state, which Pos, Age and LacksOps describe.
 	InRepair bool `json:"in_repair,omitempty"`
+	Held     bool `json:"held,omitempty"`
 }
 
 // standingWait bounds the wait for the volume server's word.
@@ -160,6 +161,7 @@ func (v *Copy) Standing(ctx context.Context) Standing {
 	own := &st.Own
 	s := Standing{WhyNot: cmp.Or(st.Failed, st.Inconsistent), Pos: st.Pos, Following: own.State == "following", Unreached: cmp.Or(unreached, own.Why),
 		AgeKnown: own.Remote && own.AgeMs >= 0, LacksOps: own.LagOps, LacksBytes: own.LagBytes, Aside: st.Aside, Resync: own.Resync}
+	s.Held = st.Role == "standby" && own.Why != ""
 	s.Fed = s.Following || own.State == "resync"
 	if st.Promotable { // it may have failed to follow, but it can serve
 		s.WhyNot, s.Unreached = "", cmp.Or(st.Failed, s.Unreached)

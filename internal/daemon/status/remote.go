@@ -207,7 +207,7 @@ func (e *bothSites) judgeReplica(k *api.SiteCopy) *api.RemoteReplica {
 }
 
 func percentDone(p *api.ResyncProgress) string {
-	if p == nil || p.TotalBytes <= 0 {
+	if p == nil || p.TotalBytes <= 0 || p.LaterVolumes > 0 {
 		return ""
 	}
 	return fmt.Sprintf(" (%d %% done)", p.Percent())

@@ -73,6 +73,7 @@ func TestARecreatedServiceIsComparedWithTheFilesOfItsSecondSite(t *testing.T) {
 				w.Heal()
 				if strings.Contains(x.name, "only") {
 					w.Until("a holds its replica", func() bool { return hasAlarm(a, alarm.ReplicaHeld, "") })
+					mentions(w, bubble.Do(c, api.OpSiteStatus, api.SiteQuery{}).Copies, "Held:true")
 					_, err := os.Stat(a.Path("$DIR/.hanode-db/tree/newer"))
 					w.Must(err)
 					return

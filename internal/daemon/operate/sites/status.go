@@ -124,14 +124,14 @@ func (b *Handlers) ownCopy(ctx context.Context, s *snapshot.Shared, own string) 
 	st := run.Copies().Standing(ctx)
 	out.Position = api.Position{Epoch: uint64(st.Pos.Epoch), Generation: uint64(st.Pos.Gen), Sequence: st.Pos.Seq}
 	out.LagOps, out.LagBytes, out.Why, out.Fed = st.LacksOps, st.LacksBytes, st.Unreached, st.Fed
-	out.Unable = cmp.Or(s.Barred, run.WhyUnready(), st.WhyNot)
+	out.Unable, out.Held = cmp.Or(s.Barred, run.WhyUnready(), st.WhyNot), st.Held
 	out.Distrusted = st.Distrusted
 	if st.AgeKnown {
 		out.AgeMs = api.Ms(st.Age)
 	}
 	out.State = copyState(st.WhyNot != "" || st.InRepair || st.Resync != nil, st.Following, out.AgeMs)
 	if p := st.Resync; p != nil && p.TotalBytes > 0 {
-		out.Progress = &api.ResyncProgress{DoneBytes: p.DoneBytes, TotalBytes: p.TotalBytes, RateBytes: p.Rate, EtaMs: api.NotKnown}
+		out.Progress = &api.ResyncProgress{DoneBytes: p.DoneBytes, TotalBytes: p.TotalBytes, RateBytes: p.Rate, LaterVolumes: p.LaterVolumes, EtaMs: api.NotKnown}
 		if p.Left > 0 {
 			out.Progress.EtaMs = api.Ms(p.Left)
 		}
