@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -32,7 +31,7 @@ func applyCmd(e *env) *cobra.Command {
 interfaces, networks and paths. Services that do not change keep running. FILE can also be a
 directory, whose *.hcl files are combined in name order.
 
-If the change restarts an active service or alters its checks, the command waits until the service
+If the change restarts or moves an active service or alters its checks, the command waits until it
 is healthy. If the service fails, so does the command, and it restores the previous spec unless that
 could affect data.
 
@@ -88,14 +87,7 @@ func (e *env) apply(ctx context.Context, s newSpec, o applyOptions) error {
 			if !ord.Plan && ord.Base != 0 && req.SpecVersion == 0 {
 				req.SpecVersion = ord.Base
 			}
-			applied := false
-			out, err := api.OpApply.Call(ctx, b, req, func(s api.Step) {
-				applied = (applied || s.State == api.StepMoved) && s.State != "failed"
-				p(s)
-			})
-			if err != nil && applied && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-				return e.stillStarting(context.WithoutCancel(ctx))
-			}
+			out, err := api.OpApply.Call(ctx, b, req, p)
 			if err != nil {
 				return nil, s.placeError(err)
 			}
@@ -109,14 +101,4 @@ func (e *env) apply(ctx context.Context, s newSpec, o applyOptions) error {
 			}
 			return out, nil
 		})})
-}
-
-// stillStarting is the outcome of an apply whose --timeout has expired after the commit. See untilMoved.
-func (e *env) stillStarting(ctx context.Context) (*api.Outcome, error) {
-	now, err := ask(ctx, e, api.OpSpec)
-	if err != nil {
-		return nil, err
-	}
-	return &api.Outcome{Spec: now.Version,
-		Text: "the spec is in effect, but its services are not confirmed healthy yet. It may still be rolled back if one fails"}, nil
 }

@@ -45,7 +45,7 @@ func runMove(ctx context.Context, e *env, kind, service string, o moveOptions, w
 		next = "hanode explain " + service
 	}
 	return e.carryOut(ctx, order{flags: o.orderFlags, what: "start the " + what, command: command, next: []string{next},
-		do: untilMoved(send(e, which, &api.MoveRequest{Service: service, To: o.to, All: o.all, WaitSync: o.waitSync, RestartFirstMs: api.Ms(o.restartFirst)}), service)})
+		do: send(e, which, &api.MoveRequest{Service: service, To: o.to, All: o.all, WaitSync: o.waitSync, RestartFirstMs: api.Ms(o.restartFirst)})})
 }
 
 func moveFlags(cmd *cobra.Command, o *moveOptions) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -436,7 +437,7 @@ func unready(st *api.Status, skipVerify bool) ssh.Trouble {
 	return ssh.Trouble{}
 }
 
-// handOver moves every service off a member, each to its standby.
+// handOver moves every service off a member, each to its standby, and waits until they serve clients there.
 func (r *rollout) handOver(ctx context.Context, m *upgrading) error {
 	st, err := r.b.Status(ctx, api.StatusQuery{})
 	if err != nil {
@@ -446,28 +447,50 @@ func (r *rollout) handOver(ctx context.Context, m *upgrading) error {
 	if reason == "" {
 		reason = "upgrade of " + m.name + " to " + r.version
 	}
+	var results []chan error
 	for _, s := range st.Services {
 		if s.Active != m.name || s.Run == "everywhere" {
 			continue
 		}
 		r.tell(m.name, "moving "+s.Name+" to its standby")
-		var refused error
-		patience, cancel := context.WithTimeout(ctx, 30*time.Second)
-		late := await(patience, func() bool { // an order that comes a moment too early is refused, and has to be given again
-			if now, err := r.b.Status(ctx, api.StatusQuery{}); err == nil && now.Service(s.Name) != nil && now.Service(s.Name).Active != m.name {
-				refused = nil
-				return true
-			}
-			// The services start in parallel. The next restart waits until all are protected.
-			_, refused = api.OpSwitchover.Call(api.WithoutWaitForReady(ctx), r.b, api.MoveRequest{Order: api.Order{Reason: reason, SkipVerify: r.skipVerify}, Service: s.Name}, func(api.Step) {})
-			return refused == nil || api.AsError(refused).Code != api.CodeRefused
-		})
-		cancel()
-		if err := errors.Join(refused, late); err != nil {
-			e := *api.AsError(err)
-			e.Do = strings.TrimPrefix(e.Do+"; then "+r.command(), "; then ")
-			return &e
+		result := make(chan error, 1)
+		moving, done := context.WithCancel(ctx)
+		go func() {
+			defer done()
+			result <- r.switchover(ctx, m.name, api.MoveRequest{Order: api.Order{Reason: reason, SkipVerify: r.skipVerify}, Service: s.Name})
+		}()
+		// The services move one after the other, but start in parallel.
+		if await(moving, func() bool { return r.hasLeft(ctx, s.Name, m.name) }) == nil {
+			results = append(results, result)
+		} else if err = <-result; err != nil {
+			break
 		}
 	}
+	for _, result := range results {
+		err = cmp.Or(err, <-result)
+	}
+	if err != nil {
+		e := *api.AsError(err)
+		e.Do = strings.TrimPrefix(e.Do+"; then "+r.command(), "; then ")
+		return &e
+	}
 	return nil
+}
+
+func (r *rollout) hasLeft(ctx context.Context, service, node string) bool {
+	now, err := r.b.Status(ctx, api.StatusQuery{})
+	return err == nil && now.Service(service) != nil && now.Service(service).Active != node
+}
+
+// switchover repeats a request that is refused, because the standby may need another moment.
+func (r *rollout) switchover(ctx context.Context, from string, move api.MoveRequest) (err error) {
+	patience, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	_ = await(patience, func() bool { // err has the last refusal
+		if err = nil; !r.hasLeft(ctx, move.Service, from) {
+			_, err = api.OpSwitchover.Call(ctx, r.b, move, func(api.Step) {})
+		}
+		return err == nil || api.AsError(err).Code != api.CodeRefused
+	})
+	return err
 }

@@ -276,6 +276,7 @@ func (c *Core) tendOrder(v *service) {
 		}
 	}
 	c.limitToRequired(v, a.Heard)
+	c.postponeFailback(v, a.Heard)
 	to, what, why := view.Leave(c.facts(v), a)
 	switch {
 	case to != nil && c.now >= v.rests:

@@ -94,6 +94,9 @@ func (s *Runner) changeProcesses(ctx context.Context) {
 		return
 	}
 	s.adoptSpec(*next)
+	s.mu.Lock()
+	s.outage = outage{} // the failures were those of the old processes
+	s.mu.Unlock()
 	if !active {
 		s.startStandby(ctx)
 		return

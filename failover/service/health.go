@@ -34,8 +34,13 @@ func (s *Runner) Tend(now cluster.Instant) {
 	if s.Needs.takeDoubtsChanged() {
 		s.TellHealth()
 	}
-	if s.moving.Load() || s.halted.Load() {
+	if s.moving.Load() || s.halted.Load() && s.serving() { // a hot standby runs again after it was halted for a move
 		return
+	}
+	s.retryStandby()
+	// The core does not pass on a start that arrives while this node is still releasing the service.
+	if s.dormant.Load() && !s.w.IsStopped(s.No) && s.dormant.Swap(false) {
+		s.postOrder(orderStandby{})
 	}
 	runs := len(s.procs.Processes()) > 0 && s.allRunning() && !s.awaitsChecks()
 	s.mu.Lock()
@@ -225,6 +230,8 @@ func (s *Runner) onProcess(e supervise.Event) {
 			log = log.With("pid", e.Pid, "code", e.Code, "signal", e.Signal.String())
 		}
 		log.Info("process "+e.Kind.String(), "why", e.Reason)
+	case supervise.PromoteFailed:
+		s.notePromoteFailed(e.Reason)
 	case supervise.Ready, supervise.Started:
 		log.Debug("process "+e.Kind.String(), "pid", e.Pid)
 	}

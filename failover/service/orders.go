@@ -39,9 +39,10 @@ type (
 		why     string
 		ordered bool // by an operator: what was said of it before is over
 	}
-	orderStandby struct{}
-	orderKill    struct{}
-	orderReady   struct{ epoch cluster.Epoch } // the service has become ready: what waits for that
+	orderStandby      struct{}
+	orderRetryStandby struct{}
+	orderKill         struct{}
+	orderReady        struct{ epoch cluster.Epoch } // the service has become ready: what waits for that
 )
 
 // queue is the orders in line. The core and the node put them there, and the runner takes them.
@@ -125,6 +126,8 @@ func (s *Runner) carryOut(ctx context.Context, o any) {
 		s.restartProcesses(ctx, o)
 	case orderStandby:
 		s.startStandby(ctx)
+	case orderRetryStandby:
+		s.restartStandby(ctx)
 	case orderKill:
 		s.killEverywhere(ctx)
 	case orderReady:

@@ -102,6 +102,7 @@ type wishes struct {
 
 // course is how far the runner is. Its own goroutine writes it.
 type course struct {
+	dormant   atomic.Bool   // the standby was not started, because the service is stopped
 	halted    atomic.Bool   // the processes were stopped by order, or are being so
 	cycling   atomic.Bool   // the processes of the active node are being stopped for a restart
 	restarted atomic.Uint64 // counts the orders to restart that were carried out, well or not

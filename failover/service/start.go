@@ -78,7 +78,9 @@ func (s *Runner) startStandby(ctx context.Context) {
 		return
 	}
 	s.becomeStandby()
-	if s.w.IsStopped(s.No) || s.rewinding.Load() && s.Spec().Hot() {
+	stopped := s.w.IsStopped(s.No)
+	s.dormant.Store(stopped && !s.RunsEverywhere())
+	if stopped || s.rewinding.Load() && s.Spec().Hot() {
 		s.stopByOrder(ctx)
 		return
 	}
@@ -86,6 +88,11 @@ func (s *Runner) startStandby(ctx context.Context) {
 		s.startEverywhere(ctx)
 		return
 	}
+	s.runStandby(ctx)
+}
+
+// runStandby starts the processes of a hot standby. A cold standby is up without them.
+func (s *Runner) runStandby(ctx context.Context) {
 	if s.Spec().Hot() {
 		if s.data != nil {
 			if err := s.unlessStopped(ctx, s.data.Ready); err != nil || s.rewinding.Load() {

@@ -56,6 +56,7 @@ func (p *proc) runPromote(r *run) {
 			return
 		}
 		p.promoting = append(p.promoting, waiting...)
+		p.emit(Event{Kind: PromoteFailed, At: rt.Now(), Reason: err.Error()})
 		p.retryPromote(r, err)
 	})
 }

@@ -82,3 +82,9 @@ func legacyLease(d *Decision) time.Duration {
 //
 // Older nodes apply this test to the answers of new ones too, so the error in netid/vip keeps the phrase.
 func legacyAddressInUse(what string) bool { return strings.Contains(what, "is in use already") }
+
+// DeadMount reports whether the obstacle is a FUSE mount without its server. Nodes report that only with the text of
+// ENOTCONN or ECONNABORTED.
+func (o Obstacle) DeadMount() bool {
+	return strings.Contains(o.What, "transport endpoint is not connected") || strings.Contains(o.What, "software caused connection abort")
+}

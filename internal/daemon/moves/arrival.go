@@ -4,21 +4,22 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/commit"
 )
 
 const (
-	// BriefStart is how long the node that runs a move waits for the start. See UntilReady for the longer wait.
+	// BriefStart is how long the node that runs a move waits for the start. See ConfirmMoves for the longer wait.
 	BriefStart = 300 * time.Millisecond
 	// timelineWithin is how long a finished move waits for its times to appear in the log.
 	timelineWithin = 2 * time.Second
-	// readyWithin bounds UntilReady. It is below the default --timeout of the commands.
-	readyWithin = 10 * time.Minute
 )
 
 // Arrival is the expected end of a move within the site.
@@ -42,7 +43,9 @@ func (m *Mover) AwaitArrival(ctx context.Context, a Arrival, p api.Progress) (*a
 		return d != nil && (d.OutageMs != 0 || d.Outcome != "")
 	}
 	m.awaitTimeline(ctx, logged)
-	ended, err := m.Settled(ctx, a.Service, a.Starting, p)
+	w := m.watch(a.Service)
+	w.starting, w.proves = a.Starting, a.Starting == 0
+	ended, err := m.settle(ctx, a.Service, w, p)
 	if err != nil {
 		return nil, commit.NotYet(err, out.Decision)
 	}
@@ -118,27 +121,31 @@ func withoutActiveNode(service string, now *api.Service, last *state.Decision) e
 	return e
 }
 
-// Settling returns a function that takes successive states of a service, and reports when Settled would return.
-func (m *Mover) Settling(service string, starting time.Duration) func(*api.Service) bool {
+// watch returns the judge of a service that is about to start. Every wait of this package uses it.
+func (m *Mover) watch(service string) *settling {
 	now := m.env.Snapshot()
 	st := now.State()
-	w := settling{vacancy: vacantLasts + 2*st.Timing().TTL, starting: starting}
+	w := &settling{vacancy: vacantLasts + 2*st.Timing().TTL, proves: true}
 	if s := st.ServiceByName(service); s != nil {
 		spec, holder := st.Compiled().Service(service), s.Lock.Holder.Node
 		if spec != nil && holder != 0 && holder != now.Self() && !now.Alive(holder) {
 			w.vacancy += spec.ColdStartWait // the cluster waits for that node
 		}
+		if spec != nil {
+			running := *spec
+			running.Checks = slices.DeleteFunc(slices.Clone(spec.Checks), m.isPaused(s))
+			w.tested = forecast.ProvesReadiness(&running)
+		}
 	}
-	return func(s *api.Service) bool { return w.over(s, m.clock.Now()) }
+	return w
 }
 
-// Settled waits until a service runs, has failed for a while, or has been starting for the given time (0: no limit).
-func (m *Mover) Settled(ctx context.Context, service string, starting time.Duration, p api.Progress) (*api.Service, error) {
-	settled := m.Settling(service, starting)
+// settle waits until w has a result, and returns the last status of the service.
+func (m *Mover) settle(ctx context.Context, service string, w *settling, p api.Progress) (*api.Service, error) {
 	var out *api.Service
 	err := m.env.UntilService(ctx, service, p, func(s *api.Service) bool {
 		out = s
-		return settled(s)
+		return w.over(s, m.clock.Now())
 	})
 	if err == nil && out == nil {
 		return nil, api.NoService(service) // it was deleted meanwhile
@@ -151,42 +158,44 @@ func (m *Mover) Settled(ctx context.Context, service string, starting time.Durat
 	return out, err
 }
 
-// UntilReady waits until the services that have moved are ready, and returns the outcome of the last one.
-//
-// A service that is still starting when its start_timeout or readyWithin has passed is not an error: the move is done,
-// and scripts follow it with "hanode wait". Only the node that took the command waits, so that several services start
-// in parallel.
-func (m *Mover) UntilReady(ctx context.Context, o api.Order, began time.Time, p api.Progress,
-	moved ...*api.Outcome) (last *api.Outcome, err error) {
-	if o.Plan || o.Via != "" || !api.WaitsUntilReady(ctx) {
-		return moved[len(moved)-1], nil
+// Served waits for a service that an operation has started, where there is no earlier state to return to. It returns
+// an error unless the service serves clients. A failure that is reported during grace may predate the operation.
+func (m *Mover) Served(ctx context.Context, service, operation string, grace time.Duration, p api.Progress) (*api.Service, error) {
+	w := m.watch(service)
+	w.grace, w.vacancy = grace, w.vacancy+grace
+	now, err := m.settle(ctx, service, w, p)
+	if err == nil && !w.served.Holds() {
+		err = &api.Error{Code: api.CodeFailed, Why: now.Note, Do: "hanode explain " + service,
+			What: fmt.Sprintf("%s is not running after the %s (state: %s)", service, operation, now.State)}
 	}
-	if untimed := p; p != nil {
-		p = func(s api.Step) {
-			s.AtMs = api.Ms(m.since(began))
-			untimed(s)
-		}
+	return now, err
+}
+
+// isPaused returns a test for the checks of a service that an operator has paused.
+func (m *Mover) isPaused(s *state.Service) func(cluster.CheckSpec) bool {
+	return func(k cluster.CheckSpec) bool {
+		return slices.ContainsFunc(s.Paused, func(p state.CheckPause) bool { return p.Check == k.Name && p.Until > m.clock.Now().UnixMilli() })
 	}
-	reported := false
-	for _, last = range moved {
-		if last.ReadyMs >= 0 || last.Epoch == 0 {
+}
+
+// PausedChecks returns a warning for each paused check of the services.
+func (m *Mover) PausedChecks(services ...string) (warnings []string) {
+	st := m.state()
+	for _, name := range services {
+		s, spec := st.ServiceByName(name), st.Compiled().Service(name)
+		if s == nil || spec == nil {
 			continue
 		}
-		if p != nil && !reported {
-			text := fmt.Sprintf("%s has moved to %s; waiting until it is ready", last.Service, last.To)
-			if len(moved) > 1 {
-				text = fmt.Sprintf("%d services have moved; waiting until they are ready", len(moved))
+		for _, k := range spec.Checks {
+			if m.isPaused(s)(k) {
+				warnings = append(warnings, fmt.Sprintf("the check %s of %s is paused, so it cannot confirm that clients are served", k.Name, name))
 			}
-			p(api.Step{N: 2, Of: 2, Text: text, State: api.StepMoved})
-			reported = true
-		}
-		epoch := cluster.Epoch(last.Epoch)
-		a := Arrival{Service: last.Service, To: last.To, Before: epoch - 1, Epoch: epoch, Began: began}
-		// UntilService fails after Patience, so the wait for a slow start has to end first.
-		a.Starting = max(min(readyWithin-m.since(began), m.env.Patience(a.Service)-30*time.Second), BriefStart)
-		if last, err = m.AwaitArrival(ctx, a, p); err != nil {
-			return nil, err
 		}
 	}
-	return last, nil
+	return warnings
+}
+
+// WithNotes appends notes to the text of an outcome.
+func WithNotes(text string, notes ...string) string {
+	return strings.Join(append([]string{text}, notes...), ". Note: ")
 }

@@ -47,6 +47,18 @@ type Services interface {
 	Inventory(ctx context.Context, service string) loss.Inventory
 }
 
+// Operations are what a Change needs from the handlers. A rollback is validated like a command of an operator.
+type Operations struct {
+	NoQuorum       func() error
+	StatusOf       func(ctx context.Context, node string) *api.Status // the local status of another node, or nil
+	IsUnhealthyOn  func(service, node string) bool
+	Desire         func(ctx context.Context, o api.Order, service, want string, until int64) (*api.Outcome, error)
+	Switchover     func(context.Context, api.MoveRequest, api.Progress) (*api.Outcome, error)
+	SiteSwitchover func(context.Context, api.SiteMoveRequest, api.Progress) (*api.Outcome, error) // nil: no rollback
+	Undrain        func(context.Context, api.MemberRequest, api.Progress) (*api.Outcome, error)
+	Apply          func(context.Context, api.ApplyRequest, api.Progress) (*api.Outcome, error)
+}
+
 // Sites is a node's view of its own site and the linked ones.
 type Sites interface {
 	// Own is the name of this site.

@@ -233,7 +233,13 @@ func (e *fakeEnv) UntilService(ctx context.Context, _ string, _ api.Progress, do
 	})
 }
 
-func (e *fakeEnv) Status(ctx context.Context, _ api.StatusQuery) (*api.Status, error) {
+func (e *fakeEnv) Status(ctx context.Context, q api.StatusQuery) (*api.Status, error) {
+	if s := e.after; q.Local { // it asks no other node
+		if time.Now().Before(e.readyAt) {
+			s.State = api.StateStarting
+		}
+		return &api.Status{Services: []api.Service{s}}, nil
+	}
 	if err := e.call(ctx, "Status"); err != nil {
 		return nil, err
 	}

@@ -120,14 +120,16 @@ func TestASlowSwitchoverReportsItsProgress(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			e, s, seen := newEnv(t, new(faults), "a"), switchoverOfDB(), new(transcript)
 			e.startsIn = 10 * time.Second
-			out, err := e.mover.Switchover(t.Context(), s, "b", seen.step)
-			seen.end(out, err)
 			timed := func(s api.Step) {
 				if seen.step(s); s.AtMs.D() < BriefStart {
 					t.Errorf("%+v does not count from the beginning of the move", s)
 				}
 			}
-			seen.end(e.mover.UntilReady(t.Context(), api.Order{}, s.Began, timed, []*api.Outcome{out, out}[:n]...))
+			seen.end(e.mover.ConfirmMoves(t.Context(), s.Kind, s.Request, timed, func() ([]*api.Outcome, error) {
+				out, err := e.mover.Switchover(t.Context(), s, "b", seen.step)
+				seen.end(out, err)
+				return []*api.Outcome{out, out}[:n], err
+			}))
 			seen.want(t, "moving db from a to b", "still starting", want, "db is active on b")
 		})
 	}

@@ -1,5 +1,6 @@
 // Package moves runs the long workflows that move a service: to another node (switchover), to its other site (site
-// switchover and failback, of one service or of a group), and back in time (rewind).
+// switchover and failback, of one service or of a group), and back in time (rewind). It also waits until the services of
+// an operation serve clients, and otherwise rolls the operation back: see Change.
 //
 // The handlers in operate validate a request, make its plan, and forward it to the node that has to run it. Which node
 // or site may serve is decided by the log. One safety rule belongs to this package: a site switchover releases the
@@ -13,6 +14,7 @@ package moves
 import (
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -22,6 +24,12 @@ type Mover struct {
 	log   *slog.Logger
 	clock Scheduler
 	env   Env
+	own   sync.Map      // the files of the changes that this run of the daemon has begun
+	saved atomic.Uint64 // their number
+
+	// The daemon sets these before the first request.
+	Ops      Operations
+	StateDir string // "": changes do not survive a restart
 }
 
 // New returns the Mover of the node named self. It starts nothing.

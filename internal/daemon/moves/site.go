@@ -1,9 +1,12 @@
 package moves
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -52,6 +55,8 @@ type SiteMove struct {
 	s     *snapshot.Shared // the service that the request names
 	p     api.Progress
 	began time.Time
+
+	failedThere bool // the other site has taken the services, but could not start them
 }
 
 // Prepare waits until the other site can take a service, or its group if it has one. verb is "switchover" or
@@ -80,7 +85,47 @@ func (m *SiteMove) Run(ctx context.Context, trip time.Duration) (*api.Outcome, e
 		return nil, m.refuse("another command is already moving the "+what, seeStatus)
 	}
 	defer m.leaving.Delete(m.s.Unit())
-	return run(ctx, trip)
+	reversible := m.isReversible(ctx)
+	out, err := run(ctx, trip)
+	if m.failedThere && reversible {
+		err = m.rollBack(context.WithoutCancel(ctx), *api.AsError(err))
+	}
+	return out, err
+}
+
+// isReversible reports whether the services serve clients here, so that a return would help.
+// Rollbacks cannot alternate forever, because a node refuses a move while it runs another.
+func (m *SiteMove) isReversible(ctx context.Context) bool {
+	if m.Ops.SiteSwitchover == nil || m.r.AcceptLoss {
+		return false
+	}
+	st, err := m.env.Status(ctx, api.StatusQuery{Local: true})
+	return err == nil && !slices.ContainsFunc(m.Unit, func(s *snapshot.Shared) bool {
+		return st.Service(s.Name) == nil || st.Service(s.Name).State != api.StateActive
+	})
+}
+
+// rollBack requests an ordinary site switchover to this site, which cannot lose data.
+func (m *SiteMove) rollBack(ctx context.Context, failure api.Error) error {
+	subject, home := survey.Subject(m.s), m.s.Holder
+	commit.TellStep(m.p, "%s is not healthy at %s; moving it back to %s", subject, m.s.Peer, home)
+	r := api.SiteMoveRequest{Order: api.Order{Who: m.r.Who, Reason: rollbackOf + "the " + m.what(), SkipVerify: m.r.SkipVerify},
+		Service: m.s.Name, To: home}
+	for began := m.clock.Now(); ; {
+		_, err := m.Ops.SiteSwitchover(ctx, r, m.p)
+		if err == nil {
+			_, err = m.Served(ctx, m.s.Name, "rollback", 0, nil)
+		}
+		if err == nil {
+			return &api.Error{Code: api.CodeFailed, What: m.what() + " failed and was rolled back",
+				Why: fmt.Sprintf("%s was not healthy at %s: %s. Clients are served again at %s", subject, m.s.Peer, cmp.Or(failure.Why, failure.What), home),
+				Do:  "fix the cause at " + m.s.Peer + ", then " + tryAgain}
+		}
+		if cause := api.AsError(err); cause.Code != api.CodeRefused || m.since(began) > moveBackWithin || m.clock.Sleep(ctx, time.Second) != nil {
+			failure.Why, failure.Do = strings.TrimPrefix(failure.Why+". The rollback failed too: "+summary(cause), ". "), seeStatus
+			return &failure
+		}
+	}
 }
 
 // SiteCommand names a command for messages, as in "site switchover of db".
@@ -336,6 +381,7 @@ func (m *SiteMove) callHeir(ctx context.Context, kind string, request any) (*api
 				"If the service stays down, hanode status shows the command that starts it", m.s.Peer)}
 	}
 	if remote.Err != nil {
+		m.failedThere = true
 		return nil, remote.Err
 	}
 	return remote.Out, nil

@@ -23,7 +23,7 @@ type Switchover struct {
 	Began   time.Time
 }
 
-// Switchover moves a service from this node to another. It waits for the start only briefly: see UntilReady.
+// Switchover moves a service from this node to another. It waits for the start only briefly: see ConfirmMoves.
 func (m *Mover) Switchover(ctx context.Context, s Switchover, to string, p api.Progress) (*api.Outcome, error) {
 	r := s.Request
 	if p != nil {

@@ -24,7 +24,7 @@ func TestASwitchoverReportsWhereTheServiceIsWhicheverCallFails(t *testing.T) {
 	}{
 		"quick start":   {startTime, api.StateActive, "b", "db is active on b, epoch 2$"},
 		"slow start":    {10 * time.Second, api.StateActive, "b", "db is active on b, epoch 2$"},
-		"endless start": {time.Hour, api.StateActive, "b", "db has moved to b, epoch 2, and is still starting$"},
+		"endless start": {time.Hour, api.StateActive, "b", "error: the failover is in effect, but was not confirmed"},
 		"failed start":  {startTime, api.StateFailed, "b", "error: db is not running on b"},
 		"moved back":    {startTime, api.StateActive, "a", "error: db failed to start on b and is now on a"},
 	} {
@@ -34,11 +34,13 @@ func TestASwitchoverReportsWhereTheServiceIsWhicheverCallFails(t *testing.T) {
 				e.startsIn, e.after.State, e.after.Active = x.startsIn, x.state, x.active
 				out, err := e.mover.Switchover(ctx, s, "b", func(api.Step) {})
 				if err == nil {
-					out, err = e.mover.UntilReady(ctx, api.Order{}, s.Began, func(api.Step) {}, out)
+					out, err = e.mover.ConfirmMoves(ctx, KindFailover, s.Request, nil, func() ([]*api.Outcome, error) { return []*api.Outcome{out}, nil })
 				}
 				switch {
 				case f.anyFailed("Move", "UntilService"):
 					wantResult(t, out, err, "error: (injected failure|context canceled)")
+				case ctx.Err() != nil && err != nil && api.AsError(err).Code == api.CodeTimeout:
+					wantResult(t, out, err, "error: .*not (been )?confirmed")
 				case x.state == api.StateFailed && !f.anyFailed("Status"):
 					wantResult(t, out, err, x.want+".*exit status 1")
 				default:

@@ -71,7 +71,7 @@ func (m *SiteMover) Take(ctx context.Context, from string, q Released) (RemoteOu
 	if err := m.inherit(ctx, tickets.Part{Order: m.takeOrder(d, zero), Node: m.self, Basis: tickets.Basis{Released: &q.Word}}); err != nil {
 		return RemoteOutcome{}, err
 	}
-	out, err := m.started(ctx, d, zero, nil)
+	out, _, err := m.allStarted(ctx, []*state.Decision{d}, zero, nil)
 	if err == nil && q.Running {
 		m.noteOutage(ctx, d.Service, d.To, out.ReadyMs)
 	}
@@ -151,12 +151,13 @@ func (m *SiteMover) addStep(d *state.Decision, zero time.Time, what string) {
 // group, and counts its times from zero.
 func (m *SiteMover) AwaitTaken(ctx context.Context, s *snapshot.Shared, parts []tickets.Part, zero time.Time,
 	p api.Progress) (out *api.Outcome, err error) {
-	var ids []string
+	var taken []*state.Decision
 	for _, part := range parts {
-		if out, err = m.started(ctx, part.Decision, zero, p); err != nil {
-			return nil, err
-		}
-		ids = append(ids, out.Decision)
+		taken = append(taken, part.Decision)
+	}
+	out, ids, err := m.allStarted(ctx, taken, zero, p)
+	if err != nil {
+		return nil, err
 	}
 	if s.Group != "" {
 		out.Service, out.Decisions, out.Decision, out.Epoch = s.Name, ids, m.sites.LastSiteMove(s.Name), 0
@@ -167,10 +168,31 @@ func (m *SiteMover) AwaitTaken(ctx context.Context, s *snapshot.Shared, parts []
 	return out, nil
 }
 
-// started waits until a service that this site has taken runs.
-func (m *SiteMover) started(ctx context.Context, d *state.Decision, zero time.Time, p api.Progress) (*api.Outcome, error) {
-	commit.TellStep(p, "starting %s at %s", d.Service, d.To)
-	now, err := m.Settled(ctx, d.Service, 0, nil)
+// allStarted waits until the services that this site has taken serve clients. It returns the outcome of the last one,
+// and the decisions of all. The time that the proof takes does not count as outage.
+func (m *SiteMover) allStarted(ctx context.Context, taken []*state.Decision, zero time.Time,
+	p api.Progress) (out *api.Outcome, ids []string, err error) {
+	watches := make([]*settling, len(taken))
+	for i, d := range taken {
+		commit.TellStep(p, "starting %s at %s", d.Service, d.To)
+		watches[i] = m.watch(d.Service)
+		watches[i].proves = false
+		if _, err = m.started(ctx, d, watches[i], zero); err != nil {
+			return nil, nil, err
+		}
+	}
+	for i, d := range taken {
+		watches[i].proves = true
+		if out, err = m.started(ctx, d, watches[i], zero); err != nil {
+			return nil, nil, err
+		}
+		ids = append(ids, out.Decision)
+	}
+	return out, ids, nil
+}
+
+func (m *SiteMover) started(ctx context.Context, d *state.Decision, w *settling, zero time.Time) (*api.Outcome, error) {
+	now, err := m.settle(ctx, d.Service, w, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -180,7 +202,7 @@ func (m *SiteMover) started(ctx context.Context, d *state.Decision, zero time.Ti
 			Do: fmt.Sprintf("on %s, run hanode explain %s. To move the service back, run hanode site switchover %[2]s",
 				m.self, d.Service)}
 	}
-	took := api.Ms(m.since(zero))
+	took := api.Ms(w.active.Sub(zero))
 	return &api.Outcome{Service: d.Service, From: d.From, To: d.To, Epoch: now.Epoch,
 		OutageMs: api.NotKnown, ReadyMs: took, TookMs: took, Decision: m.sites.LastSiteMove(d.Service),
 		Text: fmt.Sprintf("%s is active on %s at %s, ready after %s",

@@ -45,7 +45,7 @@ func (tr *trio) apply(ctx context.Context, text string) {
 	if !strings.Contains(text, "cluster {") {
 		text = longLease + text
 	}
-	if _, err := tr.a.operator.Specs.Apply(api.WithoutWaitForReady(ctx), api.ApplyRequest{Order: api.Order{Who: "test"}, File: "db.hcl", Text: text}, nil); err != nil {
+	if _, err := tr.a.operator.Specs.Apply(ctx, api.ApplyRequest{Order: api.Order{Who: "test"}, File: "db.hcl", Text: text}, nil); err != nil {
 		var e *api.Error
 		errors.As(err, &e)
 		tr.t.Fatalf("%v: %+v", err, e)
@@ -114,7 +114,7 @@ func TestASwitchoverRightAfterAChangeOfTheProcessIsCarriedOut(t *testing.T) {
 	tr.apply(ctx, oneProcess(`"a", "b"`, "", file, "one", mayEnd))
 	tr.settled(ctx)
 	eventually(t, "it has set its trap", func() bool { return said(file) == "began" })
-	tr.apply(ctx, oneProcess(`"a", "b"`, "", file, "two", mayEnd))
+	tr.apply(api.WithoutWaitForReady(ctx), oneProcess(`"a", "b"`, "", file, "two", mayEnd)) // the switchover has to interrupt it
 	eventually(t, "it is stopping", func() bool { return strings.HasSuffix(said(file), "stopping") })
 	go func() { // the process ends only when the order has come
 		for moving := false; !moving && ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/agent"
@@ -40,6 +41,9 @@ func (n *Node) serveOperator(ctx context.Context) error {
 }
 
 func (n *Node) keepAppointments(ctx context.Context) error {
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	watching.Go(func() { n.operator.Services.Mover.Watch(ctx, watching.Go) })
 	n.operator.Services.KeepAppointments(ctx)
 	return nil
 }

@@ -25,7 +25,9 @@ func TestReconcileRetriesAServiceThatCannotBeSetUp(t *testing.T) {
 		r.start(n.reconcile)
 		r.serveDB("")
 		r.fail("gate.SetVIPs")
-		r.applySpec(dbWith(vipBlock))
+		_, err := n.operator.Specs.Apply(api.WithoutWaitForReady(n.ctx), api.ApplyRequest{Text: longLease + dbWith(vipBlock)}, nil) // no rollback
+		r.must(err)
+		synctest.Wait()
 		r.wantAlarm(alarm.Spec, "service db: gate.SetVIPs has failed")
 		r.contains(running{n}.Unmade("db"), "gate.SetVIPs has failed")
 		r.equal("the service exists", running{n}.Service("db") != nil, false)

@@ -137,7 +137,7 @@ func (r *rig) applySpec(text string, remove ...string) {
 	request := api.ApplyRequest{Order: orderOf("test"), File: "test.hcl", Text: longLease + text, Remove: remove}
 	ctx, cancel := context.WithTimeout(r.Context(), time.Minute)
 	defer cancel()
-	if _, err := r.n.operator.Specs.Apply(api.WithoutWaitForReady(ctx), request, nil); err != nil {
+	if _, err := r.n.operator.Specs.Apply(ctx, request, nil); err != nil {
 		r.Fatal(err, api.AsError(err).Problems)
 	}
 	synctest.Wait()

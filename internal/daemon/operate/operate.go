@@ -111,6 +111,11 @@ func New(cfg Config) *Backend {
 		Reporter: b.Reporter, Verifier: b.Verifier, Services: b.Services, Member: cfg.Member, Sites: cfg.Sites,
 		Tickets: cfg.Tickets, Mover: mover, Points: points})
 
+	mover.StateDir = cfg.Dir.Path
+	mover.Ops = moves.Operations{NoQuorum: commits.NoQuorum, StatusOf: b.Reporter.StatusOf, IsUnhealthyOn: b.Services.IsUnhealthyOn,
+		Desire: b.Services.Desire, Switchover: b.Services.Switchover, SiteSwitchover: b.Sites.SiteSwitchover,
+		Undrain: b.Members.Undrain, Apply: b.Specs.Apply}
+
 	b.handlers = b.bind()
 	b.Sites.AnswerOtherSites(cfg.Sites)
 	b.Specs.AnswerOtherSites(cfg.Sites)

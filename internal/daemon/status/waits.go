@@ -154,6 +154,10 @@ func (b *Reporter) Wait(ctx context.Context, r api.WaitRequest, p api.Progress) 
 		if node := b.restartingNode(ctx, &sv, r.For, st.Cluster.SpecVersion); node != "" {
 			return false, r.Service + " is not running with the current spec on " + node + " yet", nil
 		}
+		if r.For == api.WaitProtected && b.hasFailedCheck(ctx, r.Service) {
+			time.Sleep(waitSurveyEvery)
+			return false, fmt.Sprintf("%s is %s, %s [%s]", r.Service, sv.State, api.Degraded, api.ReasonCheckFailed), nil
+		}
 		return true, now, nil
 	})
 	if errors.Is(err, errNotThere) {
@@ -176,6 +180,15 @@ func (b *Reporter) Wait(ctx context.Context, r api.WaitRequest, p api.Progress) 
 		out.Text = fmt.Sprintf("%s is %s at %s", r.Service, r.For, sv.Site)
 	}
 	return out, nil
+}
+
+// hasFailedCheck asks the other nodes, because their heartbeats do not carry the alarm check-failed.
+func (b *Reporter) hasFailedCheck(ctx context.Context, service string) bool {
+	if spec := b.Cluster.Snapshot().State().Compiled().Service(service); spec == nil || len(spec.Checks) == 0 {
+		return false
+	}
+	st, err := b.Status(ctx, api.StatusQuery{})
+	return err != nil || ctx.Err() != nil || st.Service(service) != nil && slices.Contains(st.Service(service).ProtectionReasons, api.ReasonCheckFailed)
 }
 
 // waitSurveyEvery is the pause between the surveys of a wait that covers the second site.

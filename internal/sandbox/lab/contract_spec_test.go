@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/sandbox/lab/probe"
 )
 
@@ -161,7 +162,7 @@ func playAnnounce(p *play) {
 	p.prints(nodeA, nil, "apply", p.file("changed.hcl"), "--yes")
 	p.must(p.waitProtected(p.ctx, protectedWithin))
 	p.servedBy(p.active, probe.Now(), 30*time.Second)
-	p.prints(p.active, []string{"is still starting"}, "switchover", serviceName, "--to", p.standby, "--yes", "--timeout", "5s") // it waits for readiness
+	p.refused(p.active, api.ExitTimeout, "may still complete", "switchover", serviceName, "--to", p.standby, "--yes", "--timeout", "5s") // it waits for readiness
 	moved := probe.Now()
 	p.wait(time.Second)
 	p.unserved(moved, probe.Now())

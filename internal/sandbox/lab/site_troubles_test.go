@@ -57,8 +57,8 @@ func (o *office) cutDuringAMove() {
 func (o *office) failsAtLyon() {
 	o.hooks("before-start", "test ! -e /root/broken")
 	o.types(lyon, "touch broken")
-	o.tells(nodeB, "hanode site switchover db", api.ExitFailed, "db has moved to lyon but is not running there")
-	o.types(lyon, "hanode site failback db && rm broken")
+	o.tells(nodeB, "hanode site switchover db", api.ExitFailed, "failed and was rolled back")
+	o.types(lyon, "rm broken")
 	o.servedAt(nodeA, "final")
 	o.followed()
 }

@@ -130,7 +130,7 @@ func (s *supervisor) Run(ctx context.Context) error {
 }
 
 func (s *supervisor) Start(ctx context.Context, role string, epoch cluster.Epoch) (err error) {
-	w := s.m.w
+	w, promoted := s.m.w, false
 	w.locked(func() {
 		if s.m.broken[s.Service] {
 			err = errBroken
@@ -142,12 +142,20 @@ func (s *supervisor) Start(ctx context.Context, role string, epoch cluster.Epoch
 			}
 			w.calls = append(w.calls, Call{Node: s.m.Name, Name: "start", Input: s.Service})
 		}
-		s.role = role
+		promoted, s.role = s.role == supervise.Standby && role == supervise.Active, role
 	})
 	if err != nil {
 		return err
 	}
 	for _, p := range s.Specs {
+		for promoted && len(p.Promote) > 0 && ctx.Err() == nil {
+			res, _ := w.runProgram(ctx, launch.Program{Argv: p.Promote})
+			if res.Code == 0 {
+				break
+			}
+			s.Events(supervise.Event{Kind: supervise.PromoteFailed, Role: role, Reason: string(res.Output)})
+			time.Sleep(StartTime)
+		}
 		s.Output(p.Name, []byte(strings.Join(p.Start, " ")+" started as "+role))
 	}
 	time.Sleep(StartTime)

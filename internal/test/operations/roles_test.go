@@ -40,7 +40,7 @@ func TestTheRoleReadSeesNoOutputAndNoFileNames(t *testing.T) {
 		"failing check": {db(withCheck), printsSecret(1, "ping"), pause(20 * time.Second), verify},
 		"warning":       {db(`check "p" { plugin = ["/bin/true", "ping"] }`), printsSecret(1, "ping"), pause(15 * time.Second), verify},
 		"hook":          {db(hook), printsSecret(1, "hook"), try(api.OpSwitchover, api.MoveRequest{Service: "db"}), verify},
-		"alert":         {running(block("db", "a b"), withAlert), printsSecret(1, "pager"), killB, pause(2 * time.Minute)},
+		"alert":         {running(block("db", "a b"), withAlert), printsSecret(1, "pager"), killB, pause(140 * time.Second)},
 		"fence agent":   {running(block("db", "b a", `fence = "required"`), device), printsSecret(1, "/bin/true"), killB, pause(10 * time.Second)},
 		"verify block":  {db(`verify "v" { exec = ["/bin/true", "v"] }`), printsSecret(1, "v"), verify},
 		"drill":         {db(withDrill, withCheck), printsSecret(1, "drill"), try(api.OpDrillRun, drillOnA)},

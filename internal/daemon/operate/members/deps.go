@@ -12,6 +12,7 @@ import (
 	"github.com/hanode/hanode/internal/base/pki"
 	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/membership"
+	"github.com/hanode/hanode/internal/daemon/moves"
 	"github.com/hanode/hanode/internal/daemon/preflight"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/replication/loss"
@@ -77,8 +78,7 @@ type moveVerifier interface {
 }
 
 type serviceHandlers interface {
-	Baseline(ctx context.Context, o api.Order) *api.Status
-	ConfirmDrain(ctx context.Context, r api.MemberRequest, before *api.Status, undrain func() error, p api.Progress) error
+	Begin(ctx context.Context, o api.Order, c moves.Change) *moves.Change
 	Desire(ctx context.Context, o api.Order, service, want string, until int64) (*api.Outcome, error)
 	History() *forecast.History
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
@@ -14,6 +13,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/inventory"
+	"github.com/hanode/hanode/internal/daemon/moves"
 	"github.com/hanode/hanode/internal/daemon/operate/services"
 )
 
@@ -38,8 +38,8 @@ func (b *Handlers) Drain(ctx context.Context, r api.MemberRequest, p api.Progres
 	if len(stuck) > 0 && !r.AllowDown {
 		return nil, api.Refusal("drain of "+r.Name+" refused", "no other node can take "+commit.ServiceList(stuck), "see hanode status for the reason. To stop such services instead, run hanode member drain --allow-down "+r.Name)
 	}
-	moves := movesOf(r.Name, leaving)
-	warnings, err := b.Verifier.VerifyMoves(ctx, r.Order, "drain of "+r.Name, p, moves...)
+	planned := movesOf(r.Name, leaving)
+	warnings, err := b.Verifier.VerifyMoves(ctx, r.Order, "drain of "+r.Name, p, planned...)
 	if err != nil {
 		return nil, err
 	}
@@ -49,12 +49,14 @@ func (b *Handlers) Drain(ctx context.Context, r api.MemberRequest, p api.Progres
 		}
 		plan := drainPlan(r, leaving, b.Services.History())
 		plan.Warnings = append(plan.Warnings, warnings...)
-		plan.Risk, plan.Warnings = b.Replicas.MoveRisk(ctx, moves...), append(plan.Warnings, b.Replicas.StopWarnings(ctx, stuck...)...)
+		plan.Risk, plan.Warnings = b.Replicas.MoveRisk(ctx, planned...), append(plan.Warnings, b.Replicas.StopWarnings(ctx, stuck...)...)
 		return &api.Outcome{Plan: b.Commits.Based(plan)}, nil
 	}
-	before := b.Services.Baseline(ctx, r.Order)
-	m := b.Cluster.Snapshot().State().MemberByName(r.Name)
-	wasDrained := m != nil && m.Drained
+	var change *moves.Change
+	if !r.AllowDown {
+		change = b.Services.Begin(ctx, r.Order, moves.Change{Kind: moves.KindDrain, Node: r.Name})
+		defer change.End()
+	}
 	out, err := b.Commits.CommitOne(ctx, r.Order, "drain", "drain "+r.Name, r.Name+" was drained by "+r.Who, r.Name+" is drained and accepts no services until you run hanode member undrain "+r.Name,
 		&state.Command{MemberSet: &state.MemberSet{Name: r.Name, Drain: true}})
 	if err != nil {
@@ -94,26 +96,17 @@ func (b *Handlers) Drain(ctx context.Context, r api.MemberRequest, p api.Progres
 			return s != nil && s.State == api.StateFailed && s.Active != "" && s.Active != r.Name
 		}), text
 	})
-	if failure := b.confirmDrain(ctx, r, before, wasDrained, p); failure != nil {
+	notes, failure := change.Confirm(ctx, p)
+	if failure != nil {
 		return nil, commit.NotYet(failure, out.Decision)
 	}
 	if err == nil && !done {
 		if err = b.Reporter.Until(ctx, within, p, vacated); err == nil {
-			err = b.confirmDrain(ctx, r, before, wasDrained, p)
+			notes, err = change.Confirm(ctx, p)
 		}
 	}
+	out.Text = moves.WithNotes(out.Text, notes...)
 	return out, commit.NotYet(err, out.Decision)
-}
-
-func (b *Handlers) confirmDrain(ctx context.Context, r api.MemberRequest, before *api.Status, wasDrained bool, p api.Progress) error {
-	ctx = context.WithoutCancel(ctx)
-	return b.Services.ConfirmDrain(ctx, r, before, sync.OnceValue(func() error {
-		if wasDrained {
-			return api.Refusal("rollback refused", r.Name+" was already drained", "to allow services on it again, run hanode member undrain "+r.Name)
-		}
-		_, err := b.Undrain(ctx, api.MemberRequest{Order: api.Order{Who: r.Who, Reason: "rollback of the drain"}, Name: r.Name}, nil)
-		return err
-	}), p)
 }
 
 // drainProgress says how far a drain is. total services were active on the node when it began.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/moves"
 )
 
 func TestADrainReportsCounts(t *testing.T) {
@@ -33,8 +34,4 @@ func TestADrainWithoutMeasurementsForecastsNothing(t *testing.T) {
 	}
 }
 
-func (r *rig) Baseline(context.Context, api.Order) *api.Status { return new(api.Status) }
-
-func (r *rig) ConfirmDrain(context.Context, api.MemberRequest, *api.Status, func() error, api.Progress) error {
-	return nil
-}
+func (r *rig) Begin(context.Context, api.Order, moves.Change) *moves.Change { return nil }

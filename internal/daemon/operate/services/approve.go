@@ -83,12 +83,9 @@ func (b *Handlers) Approve(ctx context.Context, r api.ApproveRequest, p api.Prog
 		return nil, api.Refusal(verb+" of "+r.Service+" refused", fmt.Sprintf("no failover is waiting for approval, because %s is active on %s", r.Service, l.holder), "").
 			Offer("to move it now,", api.OpSwitchover.Command(api.MoveRequest{Service: r.Service}))
 	}
-	began := time.Now()
-	out, err := b.word(ctx, r.Order, r.Service, r.Yes, l, p)
-	if err != nil || !r.Yes {
-		return out, err
-	}
-	return b.Mover.UntilReady(ctx, r.Order, began, p, out)
+	return b.Mover.ConfirmMoves(ctx, moves.KindFailover, api.MoveRequest{Order: r.Order, Service: r.Service}, p, func() ([]*api.Outcome, error) {
+		return single(b.word(ctx, r.Order, r.Service, r.Yes, l, p))
+	})
 }
 
 // word has an approver's word committed, and waits for what follows from a yes.

@@ -91,7 +91,8 @@ func TestForce(t *testing.T) {
 	try("distrusted", r, `log | Text~stay unchanged until you discard`, changed)
 	try("plan for a distrusted replica", to(Plan, "a"), `Plan.Warnings~may be damaged, because a job ran`, changed)
 	try("never started", to(Alice, "a"), `log.Decision.Lost=writes that are missing on a | !From`)
-	try("own replica", to(Alice, "a"), `log.Decision.Sentence~from its own replica`, onA, Unhealthy("db", "a"))
+	try("own replica", to(Alice, "a"), `log.Decision.Sentence~from its own replica`, onA, Unhealthy("db", "a"),
+		After(5*time.Second, Report("db", "a", func(r *decide.Report) { r.Ready, r.Unhealthy = true, false })))
 	try("plan", to(Plan, "a"), `Plan.Risk.Text~out of sync for up to*b is unreachable and may have more*split brain`,
 		behind, Decided(state.Decision{Service: "db", Kind: "degrade"}), Sleep(time.Minute))
 	try("other site", r, `refused~lyon owns`, atLyon)

@@ -7,12 +7,15 @@ import (
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/daemontest"
+	"github.com/hanode/hanode/internal/daemon/moves"
 	. "github.com/hanode/hanode/internal/test/handlertest"
 )
 
 func handlers(e *Env) *Handlers {
-	return &Handlers{Deps{Self: "a", Log: e.Log(), Cluster: e, News: e, Local: e.Local, Mover: e.Mover(), Commits: e.Commits,
+	b := &Handlers{Deps{Self: "a", Log: e.Log(), Cluster: e, News: e, Local: e.Local, Mover: e.Mover(), Commits: e.Commits,
 		Peers: e.Peers, Replicas: e.Replicas, Points: e.Points, Reporter: e.Reporter, Verifier: e.Verifier}}
+	b.Mover.Ops = moves.Operations{NoQuorum: e.Commits.NoQuorum, Desire: b.Desire, Switchover: b.Switchover}
+	return b
 }
 
 var paris = daemontest.Config{Guests: "x"}

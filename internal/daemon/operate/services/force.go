@@ -20,9 +20,12 @@ import (
 	"github.com/hanode/hanode/replication/loss"
 )
 
+// forceGrace is how long the target of a forced failover may still report the failure that made it necessary.
+const forceGrace = 10 * time.Second
+
 // Force gives a service to a node although the group may not: because the witness was lost and the active may be going on alone, or is
 // off. If the old active still runs, two serve: that is the operator's risk, who has typed that it is off.
-func (b *Handlers) Force(ctx context.Context, r api.ForceRequest, _ api.Progress) (*api.Outcome, error) {
+func (b *Handlers) Force(ctx context.Context, r api.ForceRequest, p api.Progress) (*api.Outcome, error) {
 	if err := b.Commits.HeldHere("force", r.Service); err != nil {
 		return nil, err
 	}
@@ -74,6 +77,12 @@ func (b *Handlers) Force(ctx context.Context, r api.ForceRequest, _ api.Progress
 	} else if !plan.Risk.None() && len(inv.Replicas) > 0 {
 		text += ". Other replicas save the writes that " + r.To + " is missing as a divergent set. If they cannot, they stay unchanged and raise an alarm"
 		next = append(next, "hanode volume divergent list "+r.Service)
+	}
+	if api.WantsConfirmation(ctx) && !s.Stopped {
+		commit.TellStep(p, "%s", text)
+		if _, err := b.Mover.Served(ctx, r.Service, "forced failover", forceGrace, p); err != nil {
+			return nil, commit.NotYet(err, api.DecisionID(out.Decision))
+		}
 	}
 	return &api.Outcome{Service: r.Service, From: old, To: r.To, Epoch: uint64(out.Epoch), Decision: api.DecisionID(out.Decision), OutageMs: api.Ms(-time.Millisecond), ReadyMs: api.Ms(-time.Millisecond),
 		Text: text, Next: next}, nil

@@ -16,6 +16,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/inventory"
+	"github.com/hanode/hanode/internal/daemon/moves"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
 
@@ -228,16 +229,13 @@ func (b *Handlers) keep(ctx context.Context, a state.Appointment, confirming *sy
 			reason += ": " + a.Reason
 		}
 		o := api.Order{Who: a.Who, Reason: reason}
-		c := b.moveChange("scheduled switchover", o, b.Baseline(ctx, o), func(s *api.Service) bool { return s.Name == a.Service })
+		c := b.Begin(ctx, o, moves.Change{Kind: "switchover", Service: a.Service})
 		_, err := b.move(ctx, "switchover", api.MoveRequest{Order: o, Service: a.Service, To: a.To}, nil)
 		if err != nil && api.AsError(err).Code == api.CodeRefused {
+			c.End()
 			return
 		}
-		defer confirming.Go(func() {
-			if err := b.confirm(ctx, c, nil); err != nil && ctx.Err() == nil {
-				b.Log.Warn("a scheduled switchover did not succeed", "service", a.Service, "err", err)
-			}
-		})
+		defer confirming.Go(func() { c.ConfirmUnattended(ctx) })
 		if err != nil && ctx.Err() == nil {
 			end(err.Error())
 			return

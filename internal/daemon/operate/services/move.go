@@ -90,7 +90,7 @@ func (b *Handlers) moveOnce(ctx context.Context, kind string, r api.MoveRequest,
 		if err != nil {
 			return nil, err
 		}
-		plan.Warnings = append(plan.Warnings, warnings...)
+		plan.Warnings = slices.Concat(plan.Warnings, warnings, b.Mover.PausedChecks(r.Service))
 		if m.fenced {
 			plan.Warnings = append(plan.Warnings, m.Holder.Name+" is powered off if it cannot release the shared resources of "+r.Service+" in time")
 		}
@@ -158,14 +158,22 @@ func (b *Handlers) passOn(ctx context.Context, m *state.Member, kind string, r a
 }
 
 func (b *Handlers) Switchover(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
-	return b.confirmed(ctx, "switchover", r, p, func() (*api.Outcome, error) {
-		began := time.Now()
-		out, err := b.move(ctx, "switchover", r, p)
-		if err != nil {
-			return nil, err
-		}
-		return b.Mover.UntilReady(ctx, r.Order, began, p, out)
-	})
+	return b.Mover.ConfirmMoves(ctx, "switchover", r, p, func() ([]*api.Outcome, error) { return single(b.move(ctx, "switchover", r, p)) })
+}
+
+func single(out *api.Outcome, err error) ([]*api.Outcome, error) { return []*api.Outcome{out}, err }
+
+// Begin is moves.Mover.Begin, for the other handlers.
+func (b *Handlers) Begin(ctx context.Context, o api.Order, c moves.Change) *moves.Change {
+	return b.Mover.Begin(ctx, o, c)
+}
+
+// IsUnhealthyOn reports what the last heartbeat of a node says about a service.
+func (b *Handlers) IsUnhealthyOn(service, node string) bool {
+	c := b.Cluster.Detail(service)
+	look, ok := c.Look(c.Tenant(service).No)
+	m := c.State().MemberByName(node)
+	return ok && m != nil && look.Facts.Reports[m.No].Unhealthy
 }
 
 // Failover never loses: a clean move where the active can be asked; otherwise the group takes over by itself within the in-sync set.
@@ -176,23 +184,17 @@ func (b *Handlers) Failover(ctx context.Context, r api.MoveRequest, p api.Progre
 	if r.RestartFirstMs != 0 {
 		return b.failoverAfterRestart(ctx, r, p)
 	}
-	began := time.Now()
-	out, lost, err := b.failoverLost(ctx, r, p)
-	if err == nil && !lost {
-		out, err = b.move(ctx, "failover", r, p)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return b.Mover.UntilReady(ctx, r.Order, began, p, out)
+	return b.Mover.ConfirmMoves(ctx, moves.KindFailover, r, p, func() ([]*api.Outcome, error) {
+		out, lost, err := b.failoverLost(ctx, r, p)
+		if err == nil && !lost {
+			out, err = b.move(ctx, "failover", r, p)
+		}
+		return single(out, err)
+	})
 }
 
 // Failback returns a service, or all, to the first node of its list.
 func (b *Handlers) Failback(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
-	return b.confirmed(ctx, "failback", r, p, func() (*api.Outcome, error) { return b.failback(ctx, r, p) })
-}
-
-func (b *Handlers) failback(ctx context.Context, r api.MoveRequest, p api.Progress) (*api.Outcome, error) {
 	type home struct{ service, node string }
 	var homes []home
 	c := b.Cluster.Snapshot()
@@ -212,20 +214,25 @@ func (b *Handlers) failback(ctx context.Context, r api.MoveRequest, p api.Progre
 	if len(homes) == 0 {
 		return &api.Outcome{Text: "every running service is already on its preferred node", OutageMs: api.NotKnown, ReadyMs: api.NotKnown}, nil
 	}
-	began := time.Now()
 	var moves []*api.Outcome
-	for _, h := range homes {
-		one := r
-		one.Service, one.All, one.To = h.service, false, h.node
-		if err := b.awaitInSync(ctx, one, p); err != nil {
-			return nil, err
+	out, err := b.Mover.ConfirmMoves(ctx, "failback", r, p, func() ([]*api.Outcome, error) {
+		for _, h := range homes {
+			one := r
+			one.Service, one.All, one.To = h.service, false, h.node
+			if err := b.awaitInSync(ctx, one, p); err != nil {
+				return nil, err
+			}
+			o, err := b.move(ctx, "failback", one, p)
+			if err != nil {
+				return nil, err
+			}
+			moves = append(moves, o)
+			r.Base = 0 // it was checked, and the first move changes it
 		}
-		o, err := b.move(ctx, "failback", one, p)
-		if err != nil {
-			return nil, err
-		}
-		moves = append(moves, o)
-		r.Base = 0 // it was checked, and the first move changes it
+		return moves, nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	if r.Plan {
 		out := joinPlans(moves)
@@ -238,10 +245,6 @@ func (b *Handlers) failback(ctx context.Context, r api.MoveRequest, p api.Progre
 			out.Plan.Risk = b.Replicas.MoveRisk(ctx, all...)
 		}
 		return out, nil
-	}
-	out, err := b.Mover.UntilReady(ctx, r.Order, began, p, moves...)
-	if err != nil {
-		return nil, err
 	}
 	out.Decisions = nil
 	var names []string

@@ -7,13 +7,16 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/local"
+	"github.com/hanode/hanode/internal/daemon/moves"
 )
 
 // Service starts, stops, restarts or clears a service, and returns when that is done.
@@ -62,12 +65,12 @@ func (b *Handlers) awaitAction(ctx context.Context, r api.ServiceRequest, out *a
 		out.Text, out.Next = r.Service+" is stopped on all nodes", []string{"hanode service start " + r.Service}
 	case api.ActionStart:
 		var now *api.Service
-		if now, err = b.Mover.Settled(ctx, r.Service, 0, p); err == nil {
+		if now, err = b.Mover.Served(ctx, r.Service, "start", 0, p); err == nil {
 			out.Text, out.To = fmt.Sprintf("%s is active on %s", r.Service, now.Active), now.Active
 			if now.Run == "everywhere" {
 				out.Text = r.Service + " is running on at least one node"
 			}
-			err = notRunning(now, "start")
+			out.Text = moves.WithNotes(out.Text, b.Mover.PausedChecks(r.Service)...)
 		}
 	default:
 		out.Text = r.Service + " is no longer held, and its failover count is reset"
@@ -114,23 +117,19 @@ func (b *Handlers) restart(ctx context.Context, r api.ServiceRequest, p api.Prog
 	}
 	self := b.Self
 	err = b.Reporter.UntilService(ctx, r.Service, p, func(st *api.Service) bool { return s.RestartsDone() > before || st.Active != self })
-	var now *api.Service
-	if err == nil {
-		now, err = b.Mover.Settled(ctx, r.Service, 0, p)
+	if err != nil {
+		return nil, commit.NotYet(err, out.Decision)
 	}
-	out.Text, out.To = fmt.Sprintf("the processes of %s were restarted on %s", r.Service, self), self
-	if err == nil {
-		err = notRunning(now, "restart")
+	now, err := b.Mover.Served(ctx, r.Service, "restart", 0, p)
+	if err != nil {
+		return nil, commit.NotYet(err, out.Decision)
 	}
-	return out, commit.NotYet(err, out.Decision)
-}
-
-// notRunning is the error of an order after which the service does not run.
-func notRunning(now *api.Service, order string) error {
-	if now.State == api.StateActive {
-		return nil
+	notes := b.Mover.PausedChecks(r.Service)
+	if now.Active != self {
+		notes = append(notes, "the service has since moved to "+now.Active)
 	}
-	return &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s is not running after the %s (state: %s)", now.Name, order, now.State), Why: now.Note, Do: "hanode explain " + now.Name}
+	out.Text, out.To = moves.WithNotes(fmt.Sprintf("the processes of %s were restarted on %s", r.Service, self), notes...), now.Active
+	return out, nil
 }
 
 // stopped waits for the end of a service that a decision has ordered to stop. An active that cannot stop it says so in the log, goes on, and tries again.
@@ -173,8 +172,15 @@ func (b *Handlers) restartEverywhere(ctx context.Context, r api.ServiceRequest, 
 			p(api.Step{Text: "restarting " + r.Service + " on " + self, State: "running"})
 		}
 		s.OrderRestart(decide.Restart{Why: "requested by " + r.Who, Ordered: true})
+		spec, notReadyAt := c.State().Compiled().Service(r.Service), time.Now()
 		if err := b.Reporter.Until(ctx, b.Reporter.Patience(r.Service), nil, func(*api.Status) (bool, string) {
-			return s.RestartsDone() > before && s.IsSettled(), r.Service + " is not healthy on " + self + " yet"
+			settled := s.RestartsDone() > before && s.IsSettled()
+			if !settled {
+				notReadyAt = time.Now()
+			}
+			tested := spec != nil && forecast.ProvesReadiness(spec) && b.Mover.PausedChecks(r.Service) == nil
+			served := claim.Serving{Ready: claim.Current(settled), Tested: claim.Current(tested), ReadyFor: time.Since(notReadyAt)}.Success()
+			return served.Holds() || settled && s.WhyUnwell() != "", r.Service + " is not healthy on " + self + " yet"
 		}); err != nil {
 			return nil, err
 		}

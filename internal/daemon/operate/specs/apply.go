@@ -15,6 +15,7 @@ import (
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/membership"
+	"github.com/hanode/hanode/internal/daemon/moves"
 	"github.com/hanode/hanode/internal/daemon/preflight"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/replication/loss"
@@ -131,8 +132,8 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 	if err := cmp.Or(err, guard.Check(named)); err != nil {
 		return nil, err
 	}
-	moves := b.announceMoves(next)
-	for _, m := range moves {
+	planned := b.announceMoves(next)
+	for _, m := range planned {
 		notes = append(notes, m.String())
 	}
 	for i := range next.Services {
@@ -144,7 +145,7 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 	notes = slices.Concat(siteWarnings, notes, pendingModes(now, next, changes))
 	if r.Plan {
 		plan.Warnings = append(plan.Warnings, notes...)
-		b.addMoves(plan, moves)
+		b.addMoves(plan, planned)
 		guard.Fill(plan, named).Risk = inventory.RiskOf(append(guard.Answers, remote...)...)
 		b.Services.AddRestarts(plan, now, next)
 		plan.Discard = slices.DeleteFunc(plan.Discard, func(service string) bool { return slices.Contains(retired, service) })
@@ -170,16 +171,19 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 		return nil, err
 	}
 	b.awaitCleanup(ctx, now, next, r.Remove)
-	before := b.Services.Baseline(ctx, r.Order)
+	change := b.Services.Begin(ctx, r.Order, moves.Change{Kind: moves.KindApply, Version: version + 1})
+	defer change.End()
 	o, err := b.Commits.Commit(ctx, commit.Signed(r.Order, &state.Command{SpecApply: &state.SpecApply{Base: version, Source: []byte(r.Text), Compiled: compiled, Remove: r.Remove},
 		Decision: &state.Decision{Kind: "apply", OrderedBy: r.Who, Reason: r.Reason, Outcome: "done", Sentence: fmt.Sprintf("spec version %d was applied by %s%s", version+1, r.Who, guard.Discarded())}}))
 	if err != nil {
 		return nil, err
 	}
-	if err := b.confirm(ctx, r.Order, before, &in, next, p); err != nil {
+	notes = append(notes, b.resetFailoverLimits(ctx, r.Order, now, next)...)
+	unconfirmed, err := change.Confirm(ctx, p)
+	if err != nil {
 		return nil, commit.NotYet(err, api.DecisionID(o.Decision))
 	}
-	return &api.Outcome{Text: strings.Join(append([]string{fmt.Sprintf("spec version %d is in effect", o.Version)}, notes...), ". Note: "), Spec: o.Version, Decision: api.DecisionID(o.Decision), Problems: placed(file, written, warnings, "warning"), Next: []string{"hanode status"}}, nil
+	return &api.Outcome{Text: moves.WithNotes(fmt.Sprintf("spec version %d is in effect", o.Version), append(notes, unconfirmed...)...), Spec: o.Version, Decision: api.DecisionID(o.Decision), Problems: placed(file, written, warnings, "warning"), Next: []string{"hanode status"}}, nil
 }
 
 // inForce is what a new spec is compared with.

@@ -1,6 +1,8 @@
 package specs
 
 import (
+	"context"
+	"encoding/json"
 	"testing"
 	"time"
 
@@ -92,4 +94,22 @@ func TestCheckTextNeedsNoCluster(t *testing.T) {
 	if bad, good := CheckText("f", []byte("nope {}")), CheckText("f", []byte(db())); len(bad) != 1 || len(good) != 0 {
 		t.Errorf("invalid spec: %v; valid spec: %v", bad, good)
 	}
+}
+
+func TestApplyWaitsForAVolumeThatIsBeingMountedAgain(t *testing.T) {
+	var v api.Validation
+	if err := json.Unmarshal([]byte(`{"problems": [{"what": "lstat /srv/db: transport endpoint is not connected"}]}`), &v); err != nil {
+		t.Fatal(err)
+	}
+	try := applying(t, bFinds(v))
+	try("mounted", apply(db()), `Text~is in effect | log`, func(e *Env) {
+		mounted := time.Now().Add(4 * time.Second)
+		api.OpValidate.BindQuiet(e.Node("b").Ops, func(context.Context, api.ValidateRequest) (*api.Validation, error) {
+			if time.Now().Before(mounted) {
+				return &v, nil
+			}
+			return &api.Validation{Node: "b"}, nil
+		})
+	})
+	try("dead", apply(db()), `invalid | !log`)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/membership"
-	"github.com/hanode/hanode/internal/daemon/operate/services"
+	"github.com/hanode/hanode/internal/daemon/moves"
 	"github.com/hanode/hanode/internal/daemon/preflight"
 	"github.com/hanode/hanode/internal/daemon/site"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
@@ -82,8 +82,8 @@ type moveVerifier interface {
 
 type serviceHandlers interface {
 	AddRestarts(p *api.Plan, now, next *cluster.Spec)
-	Baseline(ctx context.Context, o api.Order) *api.Status
-	ConfirmSpec(ctx context.Context, s services.SpecChange, p api.Progress) error
+	Begin(ctx context.Context, o api.Order, c moves.Change) *moves.Change
+	Desire(ctx context.Context, o api.Order, service, want string, until int64) (*api.Outcome, error)
 	History() *forecast.History
 	Service(ctx context.Context, r api.ServiceRequest, p api.Progress) (*api.Outcome, error)
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/daemontest"
 	"github.com/hanode/hanode/internal/daemon/membership"
-	"github.com/hanode/hanode/internal/daemon/operate/services"
+	"github.com/hanode/hanode/internal/daemon/moves"
 	"github.com/hanode/hanode/internal/daemon/preflight"
 	. "github.com/hanode/hanode/internal/test/handlertest"
 )
@@ -49,8 +49,11 @@ func (n neighbors) Fitness() []membership.Fitness {
 	return []membership.Fitness{{Name: "a", Known: true}}
 }
 
-func (n neighbors) Baseline(context.Context, api.Order) *api.Status                      { return new(api.Status) }
-func (n neighbors) ConfirmSpec(context.Context, services.SpecChange, api.Progress) error { return nil }
+func (n neighbors) Begin(context.Context, api.Order, moves.Change) *moves.Change { return nil }
+
+func (n neighbors) Desire(_ context.Context, _ api.Order, service, want string, _ int64) (*api.Outcome, error) {
+	return nil, n.Call(want, service)
+}
 
 func (n neighbors) Service(_ context.Context, r api.ServiceRequest, _ api.Progress) (*api.Outcome, error) {
 	return nil, n.Call(r.Action, r.Service)

@@ -17,6 +17,7 @@ func TestApplyRemovesANodeOnlyIfItsDataSurvives(t *testing.T) {
 	onlyA, behind := Block("db", "a", Volume), All(InSync("db", "b"), Inventory("a 5", "b 9 active"))
 	r := apply(onlyA)
 	try("in sync", r, `Text~Note: db moves from b to a | log`)
+	try("down", r, `Text~which is down | !Text~moves from | log`, Unhealthy("db", "b"))
 	try("plan", preview(onlyA), `Plan.Forecasts.Service=db | Plan.Risk.Verdict=nothing`)
 	try("behind", r, `refused~nodes = ["b", "a"]*shows a in sync`, behind)
 	try("async", apply(Block("db", "a", async)), `refused~hanode force db --to a`, Spec(db(async)), behind)

@@ -1,41 +1,39 @@
 package specs
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/operate/services"
 )
 
-// revertible lists the blocks and keys that have no bearing on where data is kept, or for how long. A spec that changes
-// anything else is never reverted automatically.
-var revertible = []string{"process", "check", "hook", "on_failure", "vip", "healthy", "detection", "hostname", "same_files",
-	"priority", "load", "failover", "failback", "failback_after", "alert", "verify"}
-
-// confirm waits for the effect of next, which has replaced old.
-func (b *Handlers) confirm(ctx context.Context, o api.Order, before *api.Status, old *inForce, next *cluster.Spec, p api.Progress) error {
-	ctx, version := context.WithoutCancel(ctx), old.version+1
-	revert := func() (string, error) {
-		for _, c := range spec.Diff(old.spec, next) {
-			if !slices.Contains(revertible, c.Block()) {
-				return "", api.Refusal("rollback refused", "only an operator can revert the change of "+strings.TrimSpace(c.Service+" "+c.Key),
-					fmt.Sprintf("correct the spec with hanode spec edit, or review hanode spec revert %d --plan", old.version))
-			}
+// resetFailoverLimits follows the change from old to next. If next restores an earlier version, it resets the limit of
+// the services that it changes and that have failed over since that version was replaced. It returns notes on those.
+func (b *Handlers) resetFailoverLimits(ctx context.Context, o api.Order, old, next *cluster.Spec) (notes []string) {
+	st := b.Cluster.Snapshot().State()
+	var replaced int64
+	for i := 1; i < len(st.Specs); i++ {
+		if bytes.Equal(st.Specs[i-1].Source, st.Spec.Source) {
+			replaced = st.Specs[i].At
 		}
-		// It has neither Remove nor Discard, and is refused if another spec has been applied since.
-		r := api.ApplyRequest{Order: api.Order{Who: o.Who, Reason: fmt.Sprintf("rollback of version %d", version)},
-			Text: old.source, SpecVersion: version}
-		out, err := b.Apply(api.WithoutWaitForReady(ctx), r, nil)
-		if err != nil {
-			return "", err
-		}
-		return fmt.Sprintf("The previous spec was restored as version %d", out.Spec), nil
 	}
-	return b.Services.ConfirmSpec(ctx, services.SpecChange{Order: o, Before: before, Old: old.spec, New: next, Version: version,
-		Revert: revert}, p)
+	if replaced == 0 {
+		return nil
+	}
+	changes := spec.Diff(old, next)
+	for _, s := range st.Services {
+		if !spec.Touched(changes, s.Name) || !slices.ContainsFunc(s.Moves, func(at int64) bool { return at >= replaced }) {
+			continue
+		}
+		note := "the failover count of " + s.Name + " was reset"
+		if _, err := b.Services.Desire(ctx, api.Order{Who: o.Who, Reason: "its spec was reverted"}, s.Name, "clear", 0); err != nil {
+			note = fmt.Sprintf("the failover count of %s was not reset (%s)", s.Name, api.AsError(err).What)
+		}
+		notes = append(notes, note)
+	}
+	return notes
 }

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
@@ -31,7 +32,7 @@ func (b *Handlers) validateEverywhere(ctx context.Context, next *cluster.Spec, c
 		if p != nil {
 			p(api.Step{Text: "validating the changes on " + name, State: "running"})
 		}
-		v, err := b.validateOn(ctx, name, api.ValidateRequest{Compiled: compiled, Services: services})
+		v, err := b.validateMounted(ctx, name, api.ValidateRequest{Compiled: compiled, Services: services})
 		if err == nil {
 			err = stored.add(v)
 		}
@@ -54,6 +55,19 @@ func (b *Handlers) validateEverywhere(ctx context.Context, next *cluster.Spec, c
 		}
 	}
 	return append(out, spec.Compare(next, facts)...), warnings
+}
+
+// remountWithin is how long a node may take to mount the volumes of a service again after a change of the spec.
+const remountWithin = 10 * time.Second
+
+// validateMounted repeats a validation that meets the mount of a volume server that is being replaced.
+func (b *Handlers) validateMounted(ctx context.Context, node string, r api.ValidateRequest) (*api.Validation, error) {
+	for began := time.Now(); ; time.Sleep(remountWithin / 20) {
+		v, err := b.validateOn(ctx, node, r)
+		if err != nil || !slices.ContainsFunc(v.Problems, api.Obstacle.DeadMount) || ctx.Err() != nil || time.Since(began) >= remountWithin {
+			return v, err
+		}
+	}
 }
 
 // unkept says which members cannot keep a profile that the spec names anew. A profile that is in force already is not refused when something else

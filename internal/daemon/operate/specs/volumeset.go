@@ -14,6 +14,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/operate/services"
 	"github.com/hanode/hanode/internal/daemon/preflight"
+	"github.com/hanode/hanode/internal/daemon/status"
 )
 
 // This file checks and announces changes to the volumes and the nodes of a service that already has data.
@@ -169,7 +170,8 @@ func (b *Handlers) announceMoves(next *cluster.Spec) (moves []plannedMove) {
 			continue
 		}
 		if look, ok := c.Look(s.No); ok && !look.Facts.Released && !view.Silent(s.Lock.Holder.Node) {
-			moves = append(moves, plannedMove{s.Name, from, targetsOf(view, look.Facts, is), look.Facts.Paused || s.Lock.Held})
+			moves = append(moves, plannedMove{s.Name, from, targetsOf(view, look.Facts, is), look.Facts.Paused || s.Lock.Held,
+				status.ServiceStatus(c, view, s).State == api.StateFailed})
 		}
 	}
 	return moves
@@ -180,6 +182,7 @@ type plannedMove struct {
 	service, from string
 	to            []string // the new nodes that could take the service now
 	pinned        bool     // it is paused or held
+	down          bool
 }
 
 func targetsOf(view *plan.View, s *plan.Service, is *cluster.ServiceSpec) (names []string) {
@@ -207,6 +210,8 @@ func (b *Handlers) addMoves(p *api.Plan, moves []plannedMove) {
 
 func (m plannedMove) String() string {
 	switch {
+	case m.down:
+		return fmt.Sprintf("%s is no longer a node of %s, which is down and may stay down; see hanode status %[2]s", m.from, m.service)
 	case m.pinned:
 		return fmt.Sprintf("%s is no longer a node of %s, but the service stays there while it is paused or held", m.from, m.service)
 	case len(m.to) == 0:
