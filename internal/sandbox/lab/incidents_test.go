@@ -54,6 +54,7 @@ func (c firstLineCheck) expect(t *testing.T, want string) {
 			if time.Now().After(end) {
 				t.Fatalf("%s does not begin with %s:\n%s", what, want, text)
 			}
+			c.status() // acknowledges new alarms about the machine, which would take the first line
 		}
 	}
 	screen := await("the status", "^"+want+"\n", func() string {
@@ -188,7 +189,7 @@ func (l *incidentLab) run(t *testing.T, name string, test func()) {
 func TestIncidentsOfTheDemo(t *testing.T) {
 	causes := map[string]string{
 		"app-killed": `echo failed on a\.`, "nodes-cut": `a and b cannot reach each other\.`, "witness-dead": `Witness w is unreachable\.`,
-		"switchover": `Planned switchover of echo from a to b(, \d+ min ago)?\.`, "node-back": `b restarted and has rejoined the cluster\.`,
+		"switchover": `Planned switchover of echo from a to b(, \d+ (s|min) ago)?\.`, "node-back": `b restarted and has rejoined the cluster\.`,
 	}
 	forEachSize(t, func(t *testing.T, n int) {
 		l := openIncidentLab(t, n)

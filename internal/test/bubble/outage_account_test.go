@@ -55,6 +55,10 @@ func TestEachOutageIsInOneIncident(t *testing.T) {
 			time.Sleep(time.Minute)
 			fail(1)
 			b.Start()
+			time.Sleep(pause)
+			if own := bubble.Do(b, api.OpIncidents, api.IncidentQuery{Service: "db", Local: true}); len(own) != 2 || own[1].Active() {
+				w.Errorf("b has not ended the first outage: %+v", own)
+			}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
