@@ -379,7 +379,7 @@ func second[T any](_ T, err error) error { return err }
 func TestADeadDaemonIsUnreachable(t *testing.T) {
 	dir := t.TempDir()
 	_, err := api.Dial(filepath.Join(dir, "none")).Status(t.Context(), api.StatusQuery{})
-	if api.ExitStatus(err) != api.ExitUnreachable || !strings.Contains(err.Error(), "systemctl start hanode") {
+	if api.ExitStatus(err) != api.ExitUnreachable || !strings.Contains(err.Error(), "run hanode init or hanode join. Otherwise run systemctl start hanode") {
 		t.Fatalf("got %v", err)
 	}
 }

@@ -40,7 +40,7 @@ func Fencing(w io.Writer, nodes []api.FenceNode, o Options) {
 		if n.Error != "" {
 			notes = append(notes, fmt.Sprintf("The last attempt to power off %s failed: %s", name, clean(n.Error)))
 			if len(n.Unclean) > 0 {
-				command = "hanode fence confirm " + name + " --plan"
+				command = api.OpFenceConfirm.Command(api.FenceRequest{Node: name}).DryRun().String()
 			}
 		}
 		if !n.OffAt.IsZero() {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/daemontest"
 	"github.com/hanode/hanode/replication/loss"
 )
@@ -59,4 +60,15 @@ func TestEveryOneOfManyServicesGetsALastResort(t *testing.T) {
 			expect(t, show(s.Remedy), "hanode recover")
 		}
 	})
+}
+
+func TestRecoverKeepsTheNodeThatHasTheData(t *testing.T) {
+	nodes, st, outages := []string{"a", "b"}, new(api.Status), map[string]*outage{}
+	for i, name := range []string{"web", "db", "mail"} {
+		outages[name] = &outage{nodes: nodes, members: nodes, hasData: name != "web"}
+		st.Services = append(st.Services, api.Service{Name: name, Remedy: outages[name].recoverOn(nodes[i%2])})
+	}
+	agreeOnRecover(st, outages)
+	expect(t, show(st.Service("web").Remedy), "--keep b")
+	expect(t, show(st.Service("db").Remedy), "--keep b", "replica of mail is on a, which this command gives up")
 }

@@ -174,9 +174,9 @@ func TestAReplacedSecondSiteTakesOver(t *testing.T) {
 	o.types(nodeA, "hanode site invite nice")
 	o.types(nice, "hanode site join --token TOKEN")
 
-	o.tells(nodeA, o.dbFile(nodeA, `"a", "b"`, plainVolume, `remote "nice" {}`), api.ExitRefused, "apply db without a remote block, run hanode site remove lyon --gone-for-good")
+	o.tells(nodeA, o.dbFile(nodeA, `"a", "b"`, plainVolume, `remote "nice" {}`), api.ExitRefused, "apply db without a remote block, run hanode site remove lyon --permanently")
 	o.types(nodeA, o.dbFile(nodeA, `"a", "b"`, plainVolume))
-	o.tells(nodeA, o.dbFile(nodeA, `"a", "b"`, plainVolume, `remote "nice" {}`), api.ExitRefused, "lost, run hanode site remove lyon --gone-for-good")
+	o.tells(nodeA, o.dbFile(nodeA, `"a", "b"`, plainVolume, `remote "nice" {}`), api.ExitRefused, "lost, run hanode site remove lyon --permanently")
 	o.risks(nodeA, "hanode site remove lyon --gone-for-good", api.RiskNothing, "the current data for db is on")
 	o.types(nodeA, "hanode site remove lyon --gone-for-good --yes")
 	o.types(nodeA, "hanode apply db.hcl --yes")

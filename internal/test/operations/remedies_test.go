@@ -105,3 +105,42 @@ func TestTheStatusSaysWhatToDoWhenAllDisksAreLost(t *testing.T) {
 		e.awaitStatus(e.b, "services[db].note~unpack a backup", "!services[db].remedy.command~")
 	})
 }
+
+func TestADrainOffersToResumeAPausedService(t *testing.T) {
+	scenario(t, steps{db(), do(api.OpPause, api.PauseRequest{Service: "db"})}, func(e *env) {
+		drainA := api.MemberRequest{Name: "a"}
+		expect(e, e.a, api.OpDrain, drainA, refused("hanode resume db")...)
+		bubble.Do(e.a, api.OpResume, api.PauseRequest{Service: "db"})
+		expect(e, e.a, api.OpDrain, drainA)
+	})
+}
+
+func TestForceIsNotRecommendedIfItWouldCostTheQuorum(t *testing.T) {
+	scenario(t, steps{standbyOnA, disconnectA}, func(e *env) {
+		e.Must(e.b.WriteFile(dataFile, "only on b"))
+		killB(e)
+		connectA(e)
+		e.Must(os.RemoveAll(e.b.Path("$DIR/.hanode-db")))
+		e.b.Start()
+		time.Sleep(walkSettle)
+		e.Kill(e.w)
+		e.awaitStatus(e.a, "cluster.quorum=true", "services[db].note~no quorum without it", "!services[db].remedy.command~")
+		e.w.Start()
+		e.followStatus(e.a, "hanode force db --to a --accept-loss --i-have-verified-off=b")
+		e.awaitRunning("db", "a")
+	})
+}
+
+func TestANodeIsReplacedWhileTheOtherSiteIsDown(t *testing.T) {
+	scenario(t, steps{linked, shared(withVolume), replicatedToLyon, killLyon, killB}, func(e *env) {
+		time.Sleep(walkSettle)
+		e.b = e.Join("b", bubble.Do(e.a, api.OpMemberReplace, api.MemberRequest{Name: "b"}).Token.Token)
+		time.Sleep(2 * walkSettle)
+		e.Log(encode(e.b.Service("db")))
+		e.Kill(e.a)
+		time.Sleep(walkSettle)
+		e.Log(encode(e.b.Service("db")))
+		e.followStatus(e.b, "hanode site claim db --i-have-verified-off=lyon")
+		e.awaitRunning("db", "b")
+	})
+}

@@ -181,7 +181,7 @@ var mayImport = map[string][]string{
 		"internal/daemon/restorepoints", "internal/daemon/snapshot", "internal/daemon/status"},
 	"internal/daemon/operate/specs": {"cluster", "failover", "replication/loss", "internal/api", "internal/daemon/site",
 		"internal/daemon/operate/services", "internal/daemon/commit", "internal/daemon/inventory", "internal/daemon/membership", "internal/daemon/peers",
-		"internal/daemon/preflight", "internal/daemon/snapshot", "internal/daemon/status", "internal/daemon/survey", "internal/daemon/moves"},
+		"internal/daemon/preflight", "internal/daemon/snapshot", "internal/daemon/status", "internal/daemon/survey", "internal/daemon/moves", "internal/daemon/admit"},
 	"internal/daemon/operate/sites": {"cluster", "failover/decide", "failover/forecast", "replication/loss", "replication/server", "internal/api",
 		"internal/daemon/arbiter", "internal/base/pki", "internal/daemon/site", "internal/daemon/tickets", "internal/daemon/operate/services",
 		"internal/daemon/operate/specs", "internal/daemon/commit", "internal/daemon/inventory", "internal/daemon/local", "internal/daemon/membership",

@@ -225,3 +225,10 @@ func TestAProbeFindsAPortThatAcceptsConnectionsAndSendsNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestALossyRemedyFirstNamesAnUnlistedInSyncNode(t *testing.T) {
+	db := &snapshot.Shared{SiteService: api.SiteService{Name: "db", State: api.SiteHere, Lock: &api.SiteLock{Quorum: true, Unlisted: []string{"a"}}}}
+	if r := withWarnings(nil, db, &api.Remedy{CanLoseData: true}); !strings.HasPrefix(r.Text, "First add a to the nodes of db") {
+		t.Error(r.Text)
+	}
+}

@@ -54,7 +54,8 @@ func TestARefusalNamesEveryMissingService(t *testing.T) {
 	for _, name := range []string{"db", "mail", "web"} {
 		all = append(all, spec.Change{Service: name, Key: "service", Old: spec.Present, Class: spec.Refused})
 	}
-	if e := api.AsError(refusedChange(all[0], all, []string{"mail"})); !strings.HasSuffix(e.Why, "services db, web") || !strings.HasSuffix(e.Do, "with --remove db --remove web") {
+	if e := api.AsError(refusedChange(all[0], all, []string{"mail"})); !strings.HasSuffix(e.Why, "services db, web") || !strings.Contains(e.Do, "hanode spec edit") ||
+		!strings.HasSuffix(e.Do, "with --remove db --remove web") {
 		t.Error(e)
 	}
 }

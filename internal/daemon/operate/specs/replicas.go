@@ -9,6 +9,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/admit"
 	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/peers"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
@@ -124,7 +125,7 @@ func (b *Handlers) canMoveToNewNodes(was, is *cluster.ServiceSpec, dropped []str
 		then := fmt.Sprintf("When hanode volume status %s shows %s in sync, apply this file again", is.Name, is.Nodes[0])
 		if slices.ContainsFunc(is.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "async" }) { // no standby is ever in sync
 			then = fmt.Sprintf("When hanode volume status %s shows that %s has caught up, run hanode service stop %[1]s and stop hanode on %[3]s. "+
-				"Then run hanode service start %[1]s and hanode force %[1]s --to %[2]s --accept-loss --i-have-verified-off %[3]s, and apply this file again", is.Name, is.Nodes[0], both[0])
+				"Then run hanode service start %[1]s and %[4]s, and apply this file again", is.Name, is.Nodes[0], both[0], admit.ForceCommand(is.Name, is.Nodes[0], both[0]))
 		}
 		return api.Refusal("apply refused",
 			fmt.Sprintf("service %s would have no in-sync replica: the new nodes do not include %s", is.Name, strings.Join(d.InSync, " or ")),
@@ -156,7 +157,7 @@ func (b *Handlers) checkNewSites(ctx context.Context, in *inForce, next *cluster
 		}
 		why := fmt.Sprintf("%s would not be able to take over %s, because the service still shares its ticket with %s, which is unreachable", site, s.Name, s.Peer)
 		if s.Spec.OtherSite() == site {
-			warnings = append(warnings, fmt.Sprintf("%s. If %s is permanently lost: hanode site remove %[2]s --gone-for-good", why, s.Peer))
+			warnings = append(warnings, fmt.Sprintf("%s. If %s is permanently lost: %s", why, s.Peer, giveUp(s.Peer)))
 			continue
 		}
 		first := ""
@@ -164,7 +165,11 @@ func (b *Handlers) checkNewSites(ctx context.Context, in *inForce, next *cluster
 			first = fmt.Sprintf("apply %s without a remote block, ", s.Name)
 		}
 		return nil, api.Refusal("apply refused", why,
-			fmt.Sprintf("restore the link to %s. If that site is permanently lost, %srun hanode site remove %[1]s --gone-for-good, then apply this file again", s.Peer, first))
+			fmt.Sprintf("restore the link to %s. If that site is permanently lost, %srun %s, then apply this file again", s.Peer, first, giveUp(s.Peer)))
 	}
 	return warnings, nil
+}
+
+func giveUp(site string) api.Command {
+	return api.OpSiteRemove.Command(api.SiteRequest{Site: site, GoneForGood: true})
 }

@@ -98,7 +98,8 @@ func (b *Handlers) ownedHere(in *inForce, next *cluster.Spec, text string, chang
 			return elsewhere(s.Name, other)
 		case there != nil && (in.spec == nil || in.spec.Service(s.Name) == nil):
 			return api.Refusal("apply refused", fmt.Sprintf("%s has data from an earlier service named %s, which the new service would overwrite", other, s.Name),
-				fmt.Sprintf("to keep that data, run these commands at %s, then link the sites again: hanode site remove %s ; hanode site failover %s. To discard it, run there: hanode apply --remove %[3]s FILE", other, in.site, s.Name))
+				fmt.Sprintf("to keep that data, run these commands at %s, then link the sites again: %s ; %s. To discard it, run there: hanode apply --remove %s FILE", other,
+					api.OpSiteRemove.Command(api.SiteRequest{Site: in.site}), api.OpSiteFailover.Command(api.SiteMoveRequest{Service: s.Name}), s.Name))
 		}
 	}
 	return nil
@@ -108,7 +109,7 @@ func (b *Handlers) ownedHere(in *inForce, next *cluster.Spec, text string, chang
 func stillShared(s *snapshot.Shared) error {
 	remedy := "remove its remote block first (hanode spec edit), then delete the service"
 	if s.Remote.Site == "" {
-		remedy = fmt.Sprintf("%s releases the service once that site is linked, reachable and has a quorum (see hanode site status). If it is permanently lost: hanode site remove %[1]s --gone-for-good", s.Peer)
+		remedy = fmt.Sprintf("%s releases the service once that site is linked, reachable and has a quorum (see hanode site status). If it is permanently lost: %s", s.Peer, giveUp(s.Peer))
 	}
 	return api.Refusal("apply refused", fmt.Sprintf("the file deletes service %s, which %s may still take over", s.Name, s.Peer), remedy)
 }

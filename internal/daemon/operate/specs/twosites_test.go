@@ -41,7 +41,7 @@ func TestOnlyTheOwningSiteChangesAService(t *testing.T) {
 		Spec(db(Volume, Remote)), Away("db"),
 		Inventory("a 9", "x 9 active"))
 	try("deleted while shared", apply(web, "db"), `refused~remove its remote block first`, followed)
-	try("deleted before lyon has dropped it", apply(web, "db"), `refused~--gone-for-good | took=5s`, followed, Spec(db()))
+	try("deleted before lyon has dropped it", apply(web, "db"), `refused~--permanently | took=5s`, followed, Spec(db()))
 	try("name in use at lyon", r, `refused~owned by site lyon`, lyonHas(ownedByLyon()))
 	try("old data at lyon", r, `refused~earlier service named db`, lyonHas(site.Block{Service: "db"}))
 }

@@ -77,7 +77,7 @@ func (b *Handlers) setsForSite(_ context.Context, from site.Caller, q api.Volume
 		return nil, err
 	}
 	if len(d.Spec.Volumes) == 0 || d.Spec.RemoteOf(from.Node, from.Site) == nil {
-		return nil, api.Errorf(api.CodeNotFound, "%s has no replica of %s", from.Node, q.Service)
+		return nil, api.Errorf(api.CodeNotFound, "%s has no replica of %s and may not read them; run the command on a node of that service", from.Node, q.Service)
 	}
 	return readSets(&q, &d)
 }

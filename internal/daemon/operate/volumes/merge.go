@@ -225,7 +225,8 @@ func tellMerge(out *api.VolumeAnswer, res *bring.Result, opt *bring.Options, vol
 	case count[merge.Open] > 0:
 		out.Next = append(out.Next, "hanode volume divergent merge "+words+" --policy newer|ours|theirs|both", "or for one file: --ours FILE, --theirs FILE, --both FILE")
 	case !opt.Plan:
-		out.Next = append(out.Next, "hanode volume divergent discard "+words)
+		service, name, _ := strings.Cut(volume, "/")
+		out.Next = append(out.Next, api.OpVolume.Command(api.VolumeRequest{Action: api.VolumeDiscard, Service: service, Volume: name, Set: opt.Set.Name}).String())
 	}
 }
 
