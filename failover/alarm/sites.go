@@ -19,6 +19,9 @@ var (
 		Section: SiteSection,
 		Meaning: "The site that stores the remote replicas is unreachable.",
 		Action:  "Check that site and the WAN link."})
+	SiteNotLinked = variant(SiteSilent,
+		"site {object} is up, but has not linked with {node}",
+		"check the WAN link from {node}; if {node} replaces a node with the same name, run {command} at {object}")
 
 	SiteLag = declare(Kind{Code: "site-lag", Severity: Warn, Ends: WithCopy, Part: Consequence,
 		Text: "the replica of {object} on {state}",

@@ -11,6 +11,7 @@ import (
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/arbiter"
 	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/daemon/site"
@@ -96,6 +97,9 @@ func (n *Node) raiseSiteAlarms(shared []state.Service, before map[string]time.Ti
 			look.raise(alarm.SiteRolledBack, s.Name, other, n.dir.Identity.Name)
 		case !away && slices.Contains(v.Distrusts, s.Name):
 			look.raise(alarm.OwnSiteRolledBack, s.Name, other)
+		case v.Cluster == "" && n.hearsSite(other) && lasts("unlinked/"+other):
+			unlink := api.OpSiteRemove.Command(api.SiteRequest{Site: n.sites.Own(), Name: n.dir.Identity.Name})
+			look.raise(alarm.SiteNotLinked, other, n.dir.Identity.Name, unlink)
 		case silent && away && lasts("lost/"+s.Name):
 			look.raise(alarm.SiteLost, s.Name, other+" owns it and is unreachable: "+cmp.Or(t.NoTakeover, "the site or the WAN link is down"), other)
 		case silent && !away && lasts("silent/"+other):
@@ -114,4 +118,9 @@ func (n *Node) raiseSiteAlarms(shared []state.Service, before map[string]time.Ti
 	}
 	look.clearOthers(alarm.SiteLost, alarm.SiteSilent, alarm.SiteManual, alarm.SiteRolledBack)
 	return since
+}
+
+// hearsSite reports whether a node of another site has called this node recently.
+func (n *Node) hearsSite(name string) bool {
+	return slices.ContainsFunc(n.sites.GuestsFrom(name), func(g state.Guest) bool { return time.Since(n.sites.Heard(g.ID)) < siteLasts/2 })
 }

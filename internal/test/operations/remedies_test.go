@@ -135,12 +135,11 @@ func TestANodeIsReplacedWhileTheOtherSiteIsDown(t *testing.T) {
 	scenario(t, steps{linked, shared(withVolume), replicatedToLyon, killLyon, killB}, func(e *env) {
 		time.Sleep(walkSettle)
 		e.b = e.Join("b", bubble.Do(e.a, api.OpMemberReplace, api.MemberRequest{Name: "b"}).Token.Token)
-		time.Sleep(2 * walkSettle)
-		e.Log(encode(e.b.Service("db")))
-		e.Kill(e.a)
+		e.x.Start()
+		unlink := api.OpSiteRemove.Command(api.SiteRequest{Site: "paris", Name: "b"})
 		time.Sleep(walkSettle)
-		e.Log(encode(e.b.Service("db")))
-		e.followStatus(e.b, "hanode site claim db --i-have-verified-off=lyon")
-		e.awaitRunning("db", "b")
+		e.awaitStatus(e.a, "alarms[site-silent].remedy~"+unlink.String())
+		e.Must(e.follow(e.x, unlink.On("", "", "")))
+		e.awaitStatus(e.b, "!alarms.code=site-silent", "services[db].protection=protected")
 	})
 }
