@@ -143,6 +143,9 @@ func (b *Committer) NoQuorum() error {
 		who, why = "the other members", b.Self+" has not reached a majority of the voters since its daemon started"
 	}
 	err := &api.Error{Code: api.CodeNoQuorum, What: "cannot run the command without a quorum", Why: why, Do: "bring " + who + " back online (see hanode status)"}
+	if total == 0 { // only the plan knows the other members
+		return err.Offer("if the loss is permanent,", api.OpRecover.Command(api.RecoverRequest{Keep: b.Self}).DryRun())
+	}
 	return err.Offer("if the loss is permanent, make sure that all other members are powered off, then", api.OpRecover.Command(api.RecoverRequest{Keep: b.Self, VerifiedOff: silent}))
 }
 

@@ -48,6 +48,10 @@ func (e *env) runCommand(on *bubble.Machine, c api.Command) (any, error) {
 	return c.Run(ctx, on.Client)
 }
 
+func onlyPlans(r *api.Remedy) bool { return slices.Contains(r.Command, "--plan") }
+
+func forks(r *api.Remedy) bool { return r.Is(api.OpRecover.Operation) && !onlyPlans(r) }
+
 // follow does what a remedy says. It runs on the node that printed it, unless it names another.
 func (e *env) follow(on *bubble.Machine, r *api.Remedy) error {
 	c, err := r.Operation()
@@ -60,7 +64,7 @@ func (e *env) follow(on *bubble.Machine, r *api.Remedy) error {
 	if e.powerOff(r.VerifyOff...); len(r.VerifyOff) > 0 {
 		time.Sleep(walkSettle)
 	}
-	if _, err = e.runCommand(on, c); err == nil && r.Is(api.OpRecover.Operation) {
+	if _, err = e.runCommand(on, c); err == nil && forks(r) {
 		_ = on.AwaitExit()
 		on.Start()
 	}
@@ -71,7 +75,7 @@ func (k *claimWalk) mustFollow(kind string, on *bubble.Machine, r *api.Remedy) {
 	k.note(kind, "from", on.Name, r.Sentence())
 	c, _ := r.Operation()
 	k.acted[kind+": "+c.Op.Name]++
-	if k.forked = r.Is(api.OpRecover.Operation); r.CanLoseData && slices.Contains(r.Command, "db") {
+	if k.forked = forks(r); r.CanLoseData && !onlyPlans(r) && slices.Contains(r.Command, "db") {
 		k.latest = ""
 	}
 	if err := k.follow(on, r); err != nil {
@@ -126,7 +130,7 @@ func (k *claimWalk) tryACommand() {
 	} else if p := answer.(*api.Outcome).Plan; p != nil && p.Risk.None() && len(p.VerifiedOff) == 0 {
 		k.acted["nothing at risk"]++
 		_, err = k.runCommand(on, c)
-		k.note("nothing at risk", err)
+		k.note("nothing at risk", err) // it may fail, but must lose nothing
 		time.Sleep(walkSettle)
 	}
 	if !k.forked {

@@ -110,6 +110,7 @@ func TestADrainOffersToResumeAPausedService(t *testing.T) {
 	scenario(t, steps{db(), do(api.OpPause, api.PauseRequest{Service: "db"})}, func(e *env) {
 		drainA := api.MemberRequest{Name: "a"}
 		expect(e, e.a, api.OpDrain, drainA, refused("hanode resume db")...)
+		expect(e, e.a, api.OpService, api.ServiceRequest{Action: api.ActionAvoid, Service: "db", Node: "a"}, refused("hanode resume db")...)
 		bubble.Do(e.a, api.OpResume, api.PauseRequest{Service: "db"})
 		expect(e, e.a, api.OpDrain, drainA)
 	})
@@ -141,5 +142,13 @@ func TestANodeIsReplacedWhileTheOtherSiteIsDown(t *testing.T) {
 		e.awaitStatus(e.a, "alarms[site-silent].remedy~"+unlink.String())
 		e.Must(e.follow(e.x, unlink.On("", "", "")))
 		e.awaitStatus(e.b, "!alarms.code=site-silent", "services[db].protection=protected")
+	})
+}
+
+func TestAPlanIsRefusedWhereItsCommandCouldNotBeForwarded(t *testing.T) {
+	scenario(t, steps{db()}, func(e *env) {
+		e.Partition([]*bubble.Machine{e.a}, []*bubble.Machine{e.b})
+		time.Sleep(walkSettle)
+		expect(e, e.b, api.OpSwitchover, api.MoveRequest{Order: dryRun, Service: "db"}, refused("run the command on a")...)
 	})
 }

@@ -27,7 +27,6 @@ var plainRemedies = map[string]int{
 	"internal/daemon/data":            1,
 	"internal/daemon/member":          3,
 	"internal/daemon/node":            1,
-	"internal/daemon/operate/members": 1,
 	"internal/daemon/operate/sites":   3,
 	"internal/daemon/operate/upkeep":  1,
 	"internal/daemon/site":            2,

@@ -186,7 +186,8 @@ func (b *Handlers) leavingNow(name string) ([]leaver, error) {
 	case m == nil:
 		return nil, api.UnknownMember(name)
 	case m.Role == cluster.RoleWitness:
-		return nil, &api.Error{Code: api.CodeUsage, What: name + " is a witness", Why: "a witness runs no services, so there is nothing to drain", Do: "to replace the witness, run hanode member replace " + name}
+		err := &api.Error{Code: api.CodeUsage, What: name + " is a witness", Why: "a witness runs no services, so there is nothing to drain"}
+		return nil, err.Offer("to replace the witness,", api.OpMemberReplace.Command(api.MemberRequest{Name: name}))
 	}
 	view := c.View()
 	view.Self = m.No
@@ -201,6 +202,9 @@ func (b *Handlers) leavingNow(name string) ([]leaver, error) {
 		}
 		one := leaver{service: s.Name}
 		switch to, refusal := view.Switchover(look.Facts, ""); {
+		case refusal == nil && to != nil && look.Facts.Paused:
+			return nil, api.Refusal("cannot move the services off "+name, s.Name+" is paused, so it would stay there", "").
+				Offer("first", api.OpResume.Command(api.PauseRequest{Service: s.Name}))
 		case refusal == nil && to != nil:
 			one.to = to.Name
 			view.Expect(s.Name, to.No)

@@ -105,6 +105,9 @@ func (b *Handlers) avoid(ctx context.Context, r api.ServiceRequest, m moving, p 
 			return nil, err
 		}
 		return nil, api.Refusal("refused to keep "+r.Service+" off "+r.Node, "it is active on that node and cannot move: "+m.refusal.Why, m.refusal.Do)
+	case there && s.PausedUntil > time.Now().UnixMilli():
+		return nil, api.Refusal("refused to keep "+r.Service+" off "+r.Node, "it is paused, so it would stay on that node", "").
+			Offer("first", api.OpResume.Command(api.PauseRequest{Service: r.Service}))
 	}
 	until, where := int64(0), r.Node
 	if r.ForMs > 0 {

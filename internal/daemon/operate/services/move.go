@@ -23,12 +23,13 @@ import (
 // moving is what a planned move begins with, as this node sees it.
 type moving struct {
 	snapshot.Tenant
-	epoch   cluster.Epoch
-	leads   string
-	to      *plan.Member
-	refusal *plan.Refusal
-	cold    bool // the target is a hot standby that is not ready
-	fenced  bool // the service requires fencing
+	epoch    cluster.Epoch
+	leads    string
+	to       *plan.Member
+	refusal  *plan.Refusal
+	cold     bool // the target is a hot standby that is not ready
+	fenced   bool // the service requires fencing
+	isolated bool // this node cannot reach the active node, so it could not forward the request
 }
 
 func (b *Handlers) moving(service, to string) moving {
@@ -41,6 +42,9 @@ func (b *Handlers) moving(service, to string) moving {
 	m.epoch, m.fenced = s.Lock.Epoch, s.Lock.Required
 	view := c.View()
 	view.Self = s.Lock.Holder.Node
+	m.isolated = !m.Here && slices.ContainsFunc(view.Members, func(o plan.Member) bool {
+		return o.No == view.Self && o.Own > commit.PassesWithin && !view.Silent(o.No)
+	})
 	if l, ok := c.Look(s.No); ok {
 		m.to, m.refusal = view.Switchover(l.Facts, to)
 		m.cold = m.to != nil && l.Facts.Spec != nil && l.Facts.Spec.Hot() && !l.Facts.Reports[m.to.No].Ready
@@ -84,6 +88,9 @@ func (b *Handlers) moveOnce(ctx context.Context, kind string, r api.MoveRequest,
 		return nil, m.refusal
 	case m.Holder == nil || m.to == nil:
 		return nil, api.Refusal(kind+" of "+r.Service+" refused", "the service has no active node", "hanode explain "+r.Service)
+	case r.Plan && m.isolated:
+		return nil, commit.Passing(api.Refusal(kind+" of "+r.Service+" refused", b.Self+" cannot reach the active node "+m.Holder.Name, "run the command on "+m.Holder.Name),
+			m.Holder.Name, commit.PassesWithin)
 	case r.Plan:
 		plan := movePlan(kind, r.Service, m.Holder.Name, m.to.Name, m.leads, forecast.Of(b.History(), r.Service, forecast.Switchover))
 		warnings, err := b.verifyTarget(ctx, kind, r, m, p)
