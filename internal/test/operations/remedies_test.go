@@ -145,10 +145,11 @@ func TestANodeIsReplacedWhileTheOtherSiteIsDown(t *testing.T) {
 	})
 }
 
-func TestAPlanIsRefusedWhereItsCommandCouldNotBeForwarded(t *testing.T) {
-	scenario(t, steps{db()}, func(e *env) {
+func TestAPlanIsRefusedWhereItsCommandWouldFail(t *testing.T) {
+	scenario(t, steps{db(), thirdNode}, func(e *env) {
 		e.Partition([]*bubble.Machine{e.a}, []*bubble.Machine{e.b})
 		time.Sleep(walkSettle)
 		expect(e, e.b, api.OpSwitchover, api.MoveRequest{Order: dryRun, Service: "db"}, refused("run the command on a")...)
+		expect(e, e.c, api.OpSwitchover, api.MoveRequest{Order: dryRun, Service: "db"}, refused("no other node")...)
 	})
 }

@@ -23,13 +23,14 @@ import (
 // moving is what a planned move begins with, as this node sees it.
 type moving struct {
 	snapshot.Tenant
-	epoch    cluster.Epoch
-	leads    string
-	to       *plan.Member
-	refusal  *plan.Refusal
-	cold     bool // the target is a hot standby that is not ready
-	fenced   bool // the service requires fencing
-	isolated bool // this node cannot reach the active node, so it could not forward the request
+	epoch       cluster.Epoch
+	leads       string
+	to          *plan.Member
+	refusal     *plan.Refusal
+	cold        bool // the target is a hot standby that is not ready
+	fenced      bool // the service requires fencing
+	isolated    bool // this node cannot reach the active node, so it could not forward the request
+	partitioned bool // the active node reports that it cannot reach the target, so its own plan may differ
 }
 
 func (b *Handlers) moving(service, to string) moving {
@@ -47,6 +48,7 @@ func (b *Handlers) moving(service, to string) moving {
 	})
 	if l, ok := c.Look(s.No); ok {
 		m.to, m.refusal = view.Switchover(l.Facts, to)
+		m.partitioned = m.to != nil && slices.ContainsFunc(view.Members, func(o plan.Member) bool { return o.No == view.Self && o.Cut.Has(m.to.No) })
 		m.cold = m.to != nil && l.Facts.Spec != nil && l.Facts.Spec.Hot() && !l.Facts.Reports[m.to.No].Ready
 	}
 	return m
@@ -82,7 +84,7 @@ func (b *Handlers) moveOnce(ctx context.Context, kind string, r api.MoveRequest,
 		return b.Mover.FollowFenced(ctx, move, p, func(ctx context.Context) (*api.Outcome, error) {
 			return b.passOn(ctx, m.Holder, kind, r, p)
 		})
-	case m.Heard && !m.Here && !r.Plan && r.Via == "":
+	case m.Heard && !m.Here && (!r.Plan || m.partitioned) && r.Via == "":
 		return b.passOn(ctx, m.Holder, kind, r, p)
 	case m.refusal != nil:
 		return nil, m.refusal
