@@ -22,7 +22,7 @@ func (c *Core) postponeFailback(v *service, heard map[cluster.MemberNo]time.Dura
 	if preferred == nil || preferred.No == c.self {
 		return
 	}
-	failures, at := failedFailbacks(c.st.Decisions, spec.Name)
+	failures, at := failedFailbacks(c.st.Decisions, spec)
 	pause := max(spec.FailbackAfter, c.st.Compiled().FailoversWithin)
 	if failures > 0 && c.wall-at < pause.Milliseconds()<<min(failures-1, 7) {
 		heard[preferred.No] = -1 // failback_after may be zero
@@ -30,11 +30,11 @@ func (c *Core) postponeFailback(v *service, heard map[cluster.MemberNo]time.Dura
 }
 
 // failedFailbacks counts the latest failbacks of a service that have failed in a row, and returns when the last one did.
-func failedFailbacks(log []state.Decision, service string) (n int, at int64) {
+func failedFailbacks(log []state.Decision, spec *cluster.ServiceSpec) (n int, at int64) {
 	var back *state.Decision
 	for i := range slices.Backward(log) {
 		switch d := &log[i]; {
-		case d.Service != service:
+		case d.Service != spec.Name:
 		case d.Kind == "clear":
 			return n, at
 		case d.EpochTo <= d.EpochFrom || d.From == d.To:
@@ -43,6 +43,7 @@ func failedFailbacks(log []state.Decision, service string) (n int, at int64) {
 		default:
 			rolledBack := back.Kind == "switchover" && back.OrderedBy == d.OrderedBy && (d.ReadyMs == 0 || d.OrderedBy == "policy")
 			gaveUp := back.Cause() == state.CauseGaveUp && (d.ReadyMs == 0 || back.At-d.At-d.ReadyMs < failbackProven.Milliseconds())
+			gaveUp = gaveUp && len(spec.Requires) == 0 // it may have followed a required service: see limitToRequired
 			if d.Kind != "failback" || !rolledBack && !gaveUp {
 				return n, at
 			}
