@@ -64,6 +64,8 @@ type Core struct {
 
 	fences [cluster.MaxMembers + 1]fencing // by target
 
+	indirectSince cluster.Instant // see reachAllNodes
+
 	lastApplied uint64 // index of the last command
 
 	shutdown shutdown

@@ -358,13 +358,28 @@ func (c *Core) lookAtFencing(view *plan.View, v *service, look *Look) {
 		c.explainWait(view, m, len(fencers) > 0, look)
 		return
 	}
-	readiness := state.FenceBroken
-	look.FenceNote = "no other node can power off " + m.Name
-	if len(fencers) > 0 {
-		readiness, look.FenceNote = c.st.FenceReadiness(m.Name, c.st.MemberName(fencers[0]))
-	}
+	var readiness state.FenceReadiness
+	readiness, look.FenceNote = c.fenceReadiness(m, fencers)
 	if readiness == state.FenceWorks || !view.WithoutFencing(&look.Outlook, m.No, readiness == state.FenceBroken) {
 		look.FenceNote = ""
+	}
+}
+
+func (c *Core) fenceReadiness(m *state.Member, fencers []cluster.MemberNo) (_ state.FenceReadiness, detail string) {
+	if len(fencers) == 0 {
+		return state.FenceBroken, "no other node can power off " + m.Name
+	}
+	return c.st.FenceReadiness(m.Name, c.st.MemberName(fencers[0]))
+}
+
+// addFenceReadiness lets the forecast of each service allow for the fencing of the others.
+func (c *Core) addFenceReadiness(view *plan.View) {
+	for i := range view.Others {
+		if n := &view.Others[i]; n.Facts != nil && n.Facts.Lock.Unclean.Node != 0 {
+			m := c.st.Member(n.Facts.Lock.Unclean.Node)
+			readiness, _ := c.fenceReadiness(m, c.fencers(view, c.find(n.Facts.No), m, 0))
+			n.FenceBroken, n.FenceUntested = readiness == state.FenceBroken, readiness == state.FenceUntested
+		}
 	}
 }
 

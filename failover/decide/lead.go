@@ -126,6 +126,9 @@ func (c *Core) planAgain() cluster.Instant {
 		if s == nil || (s.Stopped && v.move == nil && !s.Rewind.Running()) || s.Lock.Ticket.Bars() && s.Lock.Holder.Node == 0 {
 			continue
 		}
+		if spec := c.spec(v); spec != nil && spec.Run == "everywhere" { // it never has a holder
+			continue
+		}
 		age := c.age(s.Lock.Holder.Node)
 		if _, released := v.released[s.Lock.Epoch]; v.move != nil || released || s.Lock.Holder.Node == 0 || age >= kick {
 			return c.now.Add(c.planPace())
@@ -389,7 +392,7 @@ func (c *Core) dropMoves() {
 	for _, v := range c.svcs {
 		v.move, v.closer, v.holding, v.verdict, v.data.awaited, v.excluded = nil, nil, false, "", 0, 0
 	}
-	c.settling = false
+	c.settling, c.indirectSince = false, 0
 }
 
 // closeEpoch collects promises for the epoch of a holder that is over and will not be followed by another one (its service is stopped, held or paused):
@@ -513,56 +516,6 @@ func (c *Core) hearsNobody(n cluster.MemberNo) time.Duration {
 		nobody = min(nobody, c.now.Sub(p.at)+time.Duration(h.Ms)*time.Millisecond)
 	}
 	return nobody
-}
-
-// standAside transfers the leadership when this leader cannot reach an active node that another voter can reach, because the active
-// node's commands would not arrive.
-func (c *Core) standAside(view *plan.View) {
-	if c.now < c.nextKick {
-		return
-	}
-	if m := c.st.Member(c.self); m != nil && m.Removed {
-		// Only another leader can take this member's vote away.
-		for _, n := range c.st.Group.Voters().Without(c.self).List() {
-			if p := c.st.Member(n); p != nil && !p.Removed && c.own(n) < view.Timing.Kick {
-				c.nextKick = c.now.Add(500 * time.Millisecond)
-				c.do(Transfer{To: n, Why: "this member was removed"})
-				return
-			}
-		}
-	}
-	for i := range c.st.Services {
-		h := c.st.Services[i].Lock.Holder.Node
-		if h == 0 || h == c.self || c.own(h) < view.Timing.Kick || c.age(h) >= view.Timing.Kick {
-			continue
-		}
-		if m := c.goBetween(h); m != nil {
-			c.nextKick = c.now.Add(500 * time.Millisecond)
-			c.do(Transfer{To: m.No, Why: fmt.Sprintf("the active node %s can reach %s but not the current leader", c.st.MemberName(h), m.Name)})
-			return
-		}
-	}
-}
-
-// goBetween returns a voter that reaches both this leader and an active node, or nil. A witness is preferred. A node must reach all active
-// nodes, or it would pass the leadership on in turn.
-func (c *Core) goBetween(active cluster.MemberNo) (node *state.Member) {
-	var all cluster.MemberSet
-	for i := range c.st.Services {
-		if h := c.st.Services[i].Lock.Holder.Node; h != 0 && c.age(h) < c.timing.Kick {
-			all = all.With(h)
-		}
-	}
-	for _, n := range c.st.Group.Voters().List() {
-		switch m := c.st.Member(n); {
-		case m == nil || n == c.self || n == active || !c.Alive(n) || !c.hears(n).Has(active) || c.deaf(n):
-		case m.Role == cluster.RoleWitness:
-			return m
-		case node == nil && all&^c.hears(n) == 0:
-			node = m
-		}
-	}
-	return node
 }
 
 // Alive says whether this member has heard another one of late.

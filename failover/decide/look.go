@@ -7,6 +7,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lease"
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/plan"
 )
 
@@ -49,6 +50,7 @@ func (c *Core) View(now cluster.Instant, wall int64) *plan.View {
 		}
 	}
 	c.neighbours(&v)
+	c.addFenceReadiness(&v)
 	return &v
 }
 
@@ -124,3 +126,6 @@ func (c *Core) Quorum() (heard, total, needed int, ok bool) {
 	}
 	return alive.Len(), newest.Len(), newest.Majority(), g.Majority(alive)
 }
+
+// Avoided reports whether an operator keeps a service off this node.
+func (c *Core) Avoided(s *state.Service) bool { return c.st.Avoids(s, c.wall).Has(c.self) }

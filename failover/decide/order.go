@@ -110,6 +110,10 @@ func (c *Core) goOn(v *service) {
 			c.abort(v, err)
 			return
 		}
+		// A Grant to a node that has just failed would leave no running replica in sync, and an automatic failback is not urgent.
+		if o.What == "failback" && o.ID == 0 && s.Lock.Data && c.peers[o.to].heard <= o.at {
+			return
+		}
 	}
 	if !v.holder.Fence() {
 		return

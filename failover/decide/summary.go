@@ -1,11 +1,14 @@
 package decide
 
 import (
+	"time"
+
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/failover/plan"
 )
 
-// Summary is the cluster's status as one member's core sees it, without times. hanode simulate builds its simulated
+// Summary is the cluster's status as one member's core sees it. hanode simulate builds its simulated
 // cluster from the summary of a real member, and then requires the simulated member to return the same one.
 type Summary struct {
 	Self        cluster.MemberNo      `json:"self"`
@@ -14,6 +17,8 @@ type Summary struct {
 	Unreachable cluster.MemberSet     `json:"unreachable"` // by every member that this one can ask
 	Partitions  [][2]cluster.MemberNo `json:"partitions"`  // pairs of reachable members that cannot communicate directly
 	Services    []ServiceSummary      `json:"services"`
+
+	LeaderUp time.Duration `json:"leader_up,omitempty"` // the leader has been running for at least this long
 }
 
 // ServiceSummary is one service in a Summary.
@@ -31,6 +36,8 @@ type ServiceSummary struct {
 	Ready      cluster.MemberSet `json:"ready"`
 	Unhealthy  cluster.MemberSet `json:"unhealthy"`
 	FenceDoubt cluster.MemberSet `json:"fence_doubt"`
+	Unusable   cluster.MemberSet `json:"unusable,omitempty"` // the replica cannot be opened, or is distrusted
+	Durable    []lock.Durable    `json:"durable,omitempty"`  // after a power loss of all replicas
 
 	// What happens if the active node fails. Both are empty without an active node.
 	Fate    plan.Fate `json:"fate"`
@@ -40,8 +47,8 @@ type ServiceSummary struct {
 // Summarize returns the status as this member sees it now.
 func (c *Core) Summarize(now cluster.Instant, wall int64) Summary {
 	view := c.View(now, wall)
-	_, voters, _, quorum := c.Quorum()
-	out := Summary{Self: c.self, Leader: c.leader, Quorum: quorum}
+	_, _, _, quorum := c.Quorum()
+	out := Summary{Self: c.self, Leader: c.leader, Quorum: quorum, LeaderUp: c.now.Sub(max(c.started, c.peers[c.leader].run))}
 	for _, m := range view.Members {
 		if view.Silent(m.No) {
 			out.Unreachable = out.Unreachable.With(m.No)
@@ -60,7 +67,7 @@ func (c *Core) Summarize(now cluster.Instant, wall int64) Summary {
 			continue
 		}
 		l, facts := &s.Lock, look.Facts
-		one := ServiceSummary{Name: s.Name, Epoch: l.Epoch, InSync: l.InSync, Sticky: l.Sticky, Held: l.Held, Stopped: s.Stopped, Moving: c.find(s.No).order != nil}
+		one := ServiceSummary{Name: s.Name, Epoch: l.Epoch, InSync: l.InSync, Sticky: l.Sticky, Held: l.Held, Stopped: s.Stopped, Moving: c.find(s.No).order != nil && !facts.Released, Durable: facts.Durable}
 		for _, m := range view.Members {
 			r := facts.Reports[m.No]
 			if r.Ready {
@@ -69,15 +76,15 @@ func (c *Core) Summarize(now cluster.Instant, wall int64) Summary {
 			if r.Unhealthy {
 				one.Unhealthy = one.Unhealthy.With(m.No)
 			}
+			if r.Replica == cluster.ReplicaFailed || r.Replica == cluster.ReplicaDistrusted {
+				one.Unusable = one.Unusable.With(m.No)
+			}
 			if r.FenceDoubt {
 				one.FenceDoubt = one.FenceDoubt.With(m.No)
 			}
 		}
 		if h := view.Member(l.Holder.Node); h != nil && h.Inc == l.Holder.Inc && !view.Silent(h.No) && !facts.Released && !view.Idle(facts) {
 			one.Active, one.Fate, one.Outlook = h.No, look.Outlook.Fate, look.Outlook.Text
-			if voters < 3 {
-				one.Fate, one.Outlook = plan.FateDown, "DOWN until "+h.Name+" returns"
-			}
 		}
 		out.Services = append(out.Services, one)
 	}

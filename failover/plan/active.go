@@ -67,7 +67,7 @@ func (v *View) Leave(s *Service, a Active) (to *Member, kind, why string) {
 		}
 	case s.Spec.Failback == "automatic" && len(s.Spec.Nodes) > 0 && s.Spec.Nodes[0] != self.Name:
 		pref := v.byName(s.Spec.Nodes[0])
-		if pref == nil || a.Heard[pref.No] < s.Spec.FailbackAfter {
+		if pref == nil || a.Heard[pref.No] < s.Spec.FailbackAfter || v.strandsDependent(s, pref) {
 			return nil, "", ""
 		}
 		if why, _ := v.rank(s, pref, pref.Name, 0); why == "" && s.Reports[pref.No].Ready && !s.Reports[pref.No].Unhealthy {
@@ -159,6 +159,9 @@ func (v *View) Switchover(s *Service, to string) (*Member, *Refusal) {
 		refusal.NotInSync = true
 		return nil, refusal
 	}
+	if why != "" && m.Drained {
+		return no(why, "hanode member undrain "+to)
+	}
 	if why != "" {
 		return notNow(why, "wait until hanode status shows that the node is ready, or choose another node")
 	}
@@ -178,10 +181,12 @@ func (v *View) untilInSync(s *Service, to *Member) string {
 	switch {
 	case to.Own >= v.Timing.Kick:
 		return "check power and network on " + to.Name + ", then " + wait
+	case s.Reports[to.No].Replica == cluster.ReplicaDistrusted:
+		return "run hanode alarm list to see how to repair the replica on " + to.Name + ", which was changed outside hanode"
 	case !v.Silent(s.Lock.Holder.Node):
 		return wait
 	}
-	return wait + ", or accept data loss with hanode force " + s.Name + " --to " + to.Name + " --accept-loss"
+	return wait + ". If the active node is lost, hanode status shows how to start the service"
 }
 
 // justStarted says whether a node that could be meant, to or any other one than the active, began its present run a moment ago.

@@ -27,14 +27,14 @@ func (v *View) Fencers(l *lock.Service, target cluster.MemberNo) (nodes []cluste
 // WithoutFencing changes an outlook for a service with required fencing, whose devices have failed their tests or have not been tested. It
 // reports false if the outlook expects no failover anyway.
 func (v *View) WithoutFencing(o *Outlook, active cluster.MemberNo, failed bool) bool {
-	if o.Fate != FateFailover && o.Fate != FateManual && o.Fate != FateUnknown {
+	if o.Blind || o.Fate != FateFailover && o.Fate != FateManual && o.Fate != FateUnknown {
 		return false
 	}
 	o.Fate, o.Protected = FateManual, false
 	if failed {
 		o.Text, o.Reasons = "DOWN until "+v.name(active)+" is confirmed off", append(o.Reasons, "fence-device-failed")
 	} else {
-		o.Text, o.Reasons = "unknown: fencing is untested", append(o.Reasons, "fence-device-untested")
+		o.Fate, o.Text, o.Reasons = FateUnknown, "unknown: fencing is untested", append(o.Reasons, "fence-device-untested")
 	}
 	return true
 }

@@ -14,7 +14,7 @@ type Fate string
 const (
 	FateNone     Fate = "none"
 	FateFailover Fate = "failover"
-	FateUnknown  Fate = "unknown" // a node that is not ready is promoted as a last resort, and may fail to start the service
+	FateUnknown  Fate = "unknown" // the node that is promoted is not ready, or a network partition hides what the decision depends on
 	FateManual   Fate = "manual"
 	FateHeld     Fate = "held"
 	FateDown     Fate = "down"
@@ -25,6 +25,7 @@ type Outlook struct {
 	Fate      Fate
 	Protected bool
 	Spent     bool     // a node could take over, but the failover limit is reached
+	Blind     bool     // this member lacks an input of the decision
 	Text      string   // "automatic failover to b", "DOWN until a returns"
 	Reasons   []string // no-standby, standby-behind, witness-lost, no-spare-vote, approval-needed, paused, held, start-order
 
@@ -74,6 +75,15 @@ func (v *View) Outlook(s *Service) Outlook {
 		o.Fate, o.Text = FateUnknown, "tries "+next.Name+", which is not ready"
 	default:
 		o.Fate, o.Text, o.Protected = FateFailover, "automatic failover to "+next.Name, len(o.Reasons) == 0
+		v.doubtPrerequisites(s, &o)
+	}
+	if why := v.whyUnforeseeable(s); why != "" {
+		if o.Fate, o.Text, o.Protected, o.Spent, o.Blind = FateUnknown, "unknown: "+why, false, false, true; len(o.Reasons) == 0 {
+			o.Reasons = []string{"no-spare-vote"}
+		}
+	}
+	if m := v.Member(active); o.Protected && m != nil && v.clash(s, m) != "" { // it is about to stop there, and needs the standby for that
+		o.Protected = false
 	}
 	if o.Standby != 0 && behind { // a further replica is catching up, which does not prevent the failover
 		o.Protected, o.Reasons = false, append(o.Reasons, "standby-behind")

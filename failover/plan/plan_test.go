@@ -307,7 +307,7 @@ func TestASwitchoverIsRefusedWithAWayOn(t *testing.T) {
 	}
 }
 
-func TestASwitchoverSuggestsForceOnlyIfTheActiveNodeIsLost(t *testing.T) {
+func TestASwitchoverPointsToTheRemedyOnlyIfTheActiveNodeIsLost(t *testing.T) {
 	for name, c := range map[string]struct {
 		unreachable []cluster.MemberNo
 		force       bool
@@ -322,7 +322,7 @@ func TestASwitchoverSuggestsForceOnlyIfTheActiveNodeIsLost(t *testing.T) {
 		for _, n := range c.unreachable {
 			v.silent(n)
 		}
-		if _, r := v.Switchover(s, "b"); r == nil || strings.Contains(r.Do, "hanode force") != c.force {
+		if _, r := v.Switchover(s, "b"); r == nil || strings.Contains(r.Do, "how to start the service") != c.force {
 			t.Errorf("%s: %+v", name, r)
 		}
 	}

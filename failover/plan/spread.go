@@ -130,7 +130,7 @@ func (v *View) failoversOf(node cluster.MemberNo) []placement {
 	}
 	var waiting []int
 	for i := range v.Others {
-		if n := &v.Others[i]; n.Active == node && n.Facts != nil && !n.Stopped {
+		if n := &v.Others[i]; (n.Active == node || n.waitsForAnother()) && n.Facts != nil && !n.Stopped && !n.FenceBroken {
 			waiting = append(waiting, i)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/lock"
 )
 
 // Neighbour is another service, as far as it matters where this one may run.
@@ -17,6 +18,9 @@ type Neighbour struct {
 	Stopped bool
 	Reports map[cluster.MemberNo]Report // of a service that runs everywhere
 	Facts   *Service                    // of a service that needs a lease; nil: the forecast does not move it
+
+	// Only for forecasts: its failover needs a power-off through devices that have failed their tests, or were not tested.
+	FenceBroken, FenceUntested bool
 }
 
 // fullCapacity is the capacity of a node that the spec does not name, in % units of load.
@@ -55,6 +59,21 @@ func (v *View) together(s *Service, m *Member) string {
 		}
 	}
 	return v.full(s, m)
+}
+
+// strandsDependent reports whether a service that requires s can run on this node, but could not follow s to another one.
+func (v *View) strandsDependent(s *Service, to *Member) bool {
+	return slices.ContainsFunc(v.Others, func(n Neighbour) bool {
+		mayRun := func(m *Member) bool {
+			return n.Facts.Lock.MayHold(v.Group, lock.Holder{Node: m.No, Inc: m.Inc}) == lock.Accepted && !n.Facts.Avoids.Has(m.No) && v.able(n.Facts, m)
+		}
+		return n.Facts != nil && !n.Stopped && slices.Contains(n.Spec.Requires, s.Name) && mayRun(v.Member(v.Self)) && !mayRun(to)
+	})
+}
+
+// waitsForAnother reports whether the service is down, and may start when a service that it depends on moves.
+func (n *Neighbour) waitsForAnother() bool {
+	return n.Active == 0 && n.Coming == 0 && len(n.Spec.Requires)+len(n.Spec.After) > 0
 }
 
 // on says whether the service takes a node's room: it is there, or on its way.

@@ -42,6 +42,13 @@ func ForceRemedy(c *snapshot.Detail, inv loss.Inventory, remedy *api.Remedy) err
 	if !c.State().Group.Majority(up) {
 		return api.Refusal(ForceRefused(r), "the old active node must be powered off, and there is no quorum without it", "bring the unreachable members back online, or repair that node")
 	}
+	if s := c.State().ServiceByName(r.Service); s != nil {
+		if look, ok := c.Look(s.No); ok {
+			if why := c.View().WhyNotKeep(look.Facts, r.To); why != "" {
+				return api.Refusal(ForceRefused(r), why, "fix that first")
+			}
+		}
+	}
 	_, err := force(c, inv, r, up)
 	return err
 }

@@ -26,6 +26,7 @@ type Shared struct {
 	Conceded   ticket.Concession
 	Arbitrated bool
 	Followed   bool   // this site may serve it, and the other one may have a copy that could take over
+	Isolated   bool   // this node cannot ask a node of the service at its own site that may be running
 	Barred     string // why this node would not be given the service; "": it would
 }
 
@@ -74,6 +75,9 @@ func SharedOf(c *decide.Core) (all []Shared) {
 			s.State = api.SiteMoving
 		}
 		s.Barred, s.Lock = whyBarred(c, v), lockOf(c, v)
+		s.Isolated = slices.ContainsFunc(v.Lock.Eligible.List(), func(n cluster.MemberNo) bool {
+			return !c.Alive(n) && (!s.Lock.Quorum || c.Age(n) < st.Timing().Kick)
+		})
 		if s.Lock.Quorum { // the log of an isolated node may be outdated
 			s.Conceded = t.Conceded(ticket.Run(v.Lock.Holder))
 		}
@@ -88,7 +92,7 @@ func lockOf(c *decide.Core, v *state.Service) *api.SiteLock {
 	_, _, _, quorum := c.Quorum()
 	out := &api.SiteLock{Quorum: quorum && c.Joined(), Resting: v.Stopped || l.Held, Sticky: l.Sticky, NeverServed: st.NeverServed(v),
 		Released: l.Ticket.Phase == ticket.Released, PeerHeardMs: api.NotKnown}
-	up := func(n cluster.MemberNo) bool { return n == c.Self() || c.Alive(n) }
+	up := func(n cluster.MemberNo) bool { return c.Age(n) < st.Timing().Kick }
 	if n := l.Holder.Node; n != 0 && st.Member(n) != nil && !st.Member(n).Removed {
 		out.LastActive, out.LastActiveUp = st.MemberName(n), up(n)
 	}
@@ -140,6 +144,8 @@ func unbar(c *decide.Core, v *state.Service) *api.Remedy {
 	case self == nil:
 	case self.Drained:
 		return api.OpUndrain.Command(api.MemberRequest{Name: self.Name}).On(self.Name, "", "it is drained")
+	case c.Avoided(v):
+		return api.OpService.Command(api.ServiceRequest{Action: api.ActionAllow, Service: v.Name}).On(self.Name, "", "the service is set to avoid it")
 	case v.Stopped:
 		return api.OpService.Command(api.ServiceRequest{Action: api.ActionStart, Service: v.Name}).On(self.Name, "", "the service is stopped at its site")
 	case v.Lock.Held:

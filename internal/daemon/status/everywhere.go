@@ -17,7 +17,7 @@ func serviceEverywhere(c *snapshot.Detail, view *plan.View, s *state.Service, f 
 	var well, ill []string
 	spareVote := true
 	evidence := claim.Everywhere{RunsWithoutQuorum: !f.Spec.StopsOnPartition()}
-	reachable, starting, unknown := false, false, false
+	reachable, starting, unknown, mayReturn := false, false, false, false
 	kept := slices.DeleteFunc(slices.Clone(f.Spec.Nodes), func(name string) bool {
 		m := c.State().MemberByName(name)
 		return m != nil && s.Side.Excluded.Has(m.No)
@@ -30,7 +30,7 @@ func serviceEverywhere(c *snapshot.Detail, view *plan.View, s *state.Service, f 
 		case view.Silent(m.No):
 			ill = append(ill, name+" is unreachable")
 		case s.Side.Excluded.Has(m.No):
-			ill = append(ill, name+" is excluded until it can reach "+strings.Join(kept, " or "))
+			ill, mayReturn = append(ill, name+" is excluded until it can reach "+strings.Join(kept, " or ")), true
 		case m.No == c.Self() && c.Barred(s.No) != "":
 			ill, reachable = append(ill, name+" is isolated from the quorum"), true
 		case f.Reports[m.No].Ready && !f.Reports[m.No].Unhealthy:
@@ -74,11 +74,16 @@ func serviceEverywhere(c *snapshot.Detail, view *plan.View, s *state.Service, f 
 	case len(well) > 1 && !spareVote && f.Spec.StopsOnPartition():
 		out.State, out.Protection = api.StateActive, api.Degraded
 		out.SetOutlook(api.OutlookDown, "DOWN if the quorum is lost")
+		if f.Paused { // a pause also suspends the stop of isolated nodes
+			out.SetOutlook(api.OutlookOthersContinue, api.OthersGoOn)
+		}
 		out.ProtectionReasons = append(out.ProtectionReasons, api.ReasonNoSpareVote)
 	default:
 		out.State, out.Protection = api.StateActive, api.Degraded
 		out.SetOutlook(api.OutlookOthersContinue, api.OthersGoOn)
-		if len(well) == 1 {
+		if len(well) == 1 && (unknown || mayReturn && reachable) { // an excluded node may join an unhealthy one
+			out.SetOutlook(api.OutlookUnknown, "unknown")
+		} else if len(well) == 1 {
 			out.SetOutlook(api.OutlookDown, api.DownUntil(well[0]))
 		}
 		out.ProtectionReasons = append(out.ProtectionReasons, api.ReasonNoStandby)

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -29,12 +30,14 @@ type outage struct {
 
 	noQuorum   bool
 	mayRecover bool
-	automatic  bool        // a node starts it without an operator
+	automatic  bool        // force is not the remedy, because the log would grant it to a running node
 	unblock    api.Command // lets an in-sync node start it
 	unblocks   string      // what that command does
 	failing    []string    // in-sync nodes that report that they cannot run it
 	inSync     []string
-	lastActive string // "": the log names none
+	lastActive string   // "": the log names none
+	next       string   // the node that starts it once it is unblocked; "": none
+	unhealthy  []string // the nodes that report a problem with it
 }
 
 func outageOf(self string, c *snapshot.Detail, view *plan.View, s *state.Service) *outage {
@@ -58,6 +61,9 @@ func outageOf(self string, c *snapshot.Detail, view *plan.View, s *state.Service
 		if m.No == c.Self() || c.Alive(m.No) {
 			o.up = append(o.up, m.Name)
 		}
+		if r := f.Reports[m.No]; r.Unhealthy && r.Replica != cluster.ReplicaDistrusted {
+			o.unhealthy = append(o.unhealthy, m.Name)
+		}
 		if m.No == s.Lock.Holder.Node {
 			o.lastActive = m.Name
 		}
@@ -66,16 +72,31 @@ func outageOf(self string, c *snapshot.Detail, view *plan.View, s *state.Service
 		o.noQuorum, o.mayRecover = true, admit.Recover(c.Snapshot) == nil
 		return o
 	}
-	o.automatic = look.Moving || !c.Joined()
-	o.findCandidates(st, s, f)
+	if !c.Joined() || c.Leader() == 0 { // this node's log may be outdated
+		o.automatic = true
+		return o
+	}
+	o.automatic = look.Moving
+	o.findCandidates(st, view, s, f)
+	next := cmp.Or(view.IfUnblocked(f, false), view.IfUnblocked(f, true))
+	if next != nil {
+		o.next = next.Name
+	}
+	d, holder := view.Decide(f), f.Reports[s.Lock.Holder.Node]
+	failedThere := holder.Serving && holder.Unhealthy && !f.Released
 	switch {
-	case s.Lock.Held:
+	case s.Lock.Held, failedThere && next != nil && view.Spent(f) && !f.Stale(next.No):
 		o.unblockWith("Reset the failover limit", api.OpService.Command(api.ServiceRequest{Action: api.ActionClear, Service: s.Name}))
 	case look.Unfenced != "":
 		o.unblockWith("Power "+look.Unfenced+" off manually, then confirm that it is off", api.OpFenceConfirm.Command(api.FenceRequest{Node: look.Unfenced}))
-	case look.Awaits == "" || view.Decide(f).Move:
-	case f.Paused:
+	case next == nil:
+	case st.Member(next.No).Drained && next.No != f.Target:
+		o.unblockWith("Allow the drained node "+o.next+" to run services again", api.OpUndrain.Command(api.MemberRequest{Name: o.next}))
+	case f.Avoids.Has(next.No) && next.No != f.Target:
+		o.unblockWith("Allow "+s.Name+" to run on "+o.next+" again", api.OpService.Command(api.ServiceRequest{Action: api.ActionAllow, Service: s.Name}))
+	case f.Paused && !d.Move:
 		o.unblockWith("Resume automatic failover", api.OpResume.Command(api.PauseRequest{Service: s.Name}))
+	case !d.Blocked && !failedThere, f.Approved, !view.NeedsApproval(f) && !f.Stale(next.No):
 	case len(f.Spec.Approvers) > 0:
 		o.unblockWith("Approve the pending failover", api.OpApprove.Command(api.ApproveRequest{Service: s.Name, Yes: true}))
 	default:
@@ -89,22 +110,18 @@ func (o *outage) unblockWith(what string, c api.Command) {
 }
 
 // findCandidates looks at the reachable nodes to which the log would grant the service.
-func (o *outage) findCandidates(st *state.State, s *state.Service, f *plan.Service) {
+func (o *outage) findCandidates(st *state.State, view *plan.View, s *state.Service, f *plan.Service) {
 	// After a power loss of all in-sync nodes, the one with the most data starts once all are back.
 	allBack := s.Lock.AllRebooted(&st.Group) && !slices.ContainsFunc(s.Lock.InSync.List(), func(n cluster.MemberNo) bool { return !slices.Contains(o.up, st.MemberName(n)) })
 	for _, name := range o.nodes {
 		m := st.MemberByName(name)
-		if m == nil || !slices.Contains(o.up, name) || s.Lock.Sticky && m.No != s.Lock.Holder.Node {
+		if m == nil || view.Silent(m.No) || s.Lock.Sticky && m.No != s.Lock.Holder.Node {
 			continue
 		}
 		switch may := s.Lock.MayHold(&st.Group, lock.Holder{Node: m.No, Inc: st.Group.Admission(m.No).Inc}); {
 		case may != lock.Accepted && may != lock.NotAdmitted && !(may == lock.Rebooted && allBack):
 		case f.Reports[m.No].Unhealthy, f.Reports[m.No].Replica == cluster.ReplicaDistrusted:
 			o.failing = append(o.failing, name)
-		case m.Drained:
-			o.unblocks, o.unblock = "Allow the drained node "+name+" to run services again", api.OpUndrain.Command(api.MemberRequest{Name: name})
-		case f.Avoids.Has(m.No):
-			o.unblocks, o.unblock = "Allow "+s.Name+" to run on "+name+" again", api.OpService.Command(api.ServiceRequest{Action: api.ActionAllow, Service: s.Name})
 		default:
 			o.automatic = true
 		}
@@ -116,9 +133,17 @@ func (o *outage) unblocking() *api.Remedy {
 	if o.automatic || o.unblock.Op == nil {
 		return nil
 	}
-	r := o.unblock.On(o.self, "", o.unblocks+". "+o.loss.Forecast())
+	r := o.unblock.On(o.self, "", o.unblocks+". "+o.loss.Forecast()+o.warnAbout(o.next))
 	r.CanLoseData = o.loss.Severe()
 	return r
+}
+
+// warnAbout returns a sentence for a remedy that starts the service on a node where it may fail, or "".
+func (o *outage) warnAbout(node string) string {
+	if !slices.Contains(o.unhealthy, node) {
+		return ""
+	}
+	return " " + node + " reports a problem with the service, so check hanode alarm list first."
 }
 
 // stuck says that only force or recover can start the service at this site.
@@ -158,7 +183,7 @@ func (o *outage) lastResort(inv loss.Inventory) *api.Remedy {
 	if target := inv.Find(node); target != nil && target.Distrusted != "" {
 		r.Text += " That replica was changed outside hanode, so inspect its files first."
 	}
-	if len(r.VerifyOff) > 0 {
+	if r.Text += o.warnAbout(node); len(r.VerifyOff) > 0 {
 		r.Text = fmt.Sprintf("If %s cannot be repaired, make sure that it is powered off. %s", o.lastActive, r.Text)
 	}
 	missing := slices.DeleteFunc(slices.Clone(o.inSync), func(n string) bool {

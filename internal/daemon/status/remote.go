@@ -149,7 +149,7 @@ func (e *bothSites) judgeRemote() *api.RemoteReplica {
 	case unplaced >= 0:
 		best.State = api.ReasonRemoteUnable
 		best.Text = survey.NoPlaceText(s.Name, site, e.replicas[unplaced].Unplaced) + ". To fix this, " + survey.PlacementRemedy(site) + "."
-	case s.Group != "" && s.Outlook == api.OutlookDown:
+	case s.Group != "" && (s.Outlook == api.OutlookDown || s.Outlook == api.OutlookUnknown):
 		best.State, best.Text = api.ReasonRemoteUnable, fmt.Sprintf("%s cannot take over all of group %s. See hanode site status.", site, s.Group)
 	case len(s.Differences) > 0:
 		best.State, best.Text = api.ReasonRemoteDiffers, fmt.Sprintf("%s might fail to start at %s: %s.", s.Name, site, strings.Join(s.Differences, "; "))

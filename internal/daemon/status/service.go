@@ -74,7 +74,10 @@ func ServiceStatus(c *snapshot.Detail, view *plan.View, s *state.Service) api.Se
 	proven := claim.ActiveStandby{SpareVote: claim.Current(spareVote), Automatic: claim.Current(o.Protected),
 		ActiveReady: readiness(view, f, h.Node), StandbyReady: readiness(view, f, o.Standby)}.Protection(view.Timing.Kick)
 	out.Protection = api.Degraded
+	withoutData := out.State == api.StateStopped && s.Lock.Data && s.AwaitsFirstStart() && s.Lock.Forced == 0
 	switch {
+	case withoutData:
+		out.SetOutlook(api.OutlookNone, "-")
 	case out.State == api.StateStopped:
 		out.Protection, out.ProtectionReasons = claim.Stopped(claim.Current(s.Stopped)).String(), nil
 		out.SetOutlook(api.OutlookNone, "-")
@@ -96,7 +99,6 @@ func ServiceStatus(c *snapshot.Detail, view *plan.View, s *state.Service) api.Se
 			out.ProtectionReasons = slices.DeleteFunc(out.ProtectionReasons, func(r string) bool { return r == api.ReasonWitnessLost })
 		}
 		out.ProtectionReasons = append(out.ProtectionReasons, api.ReasonOneVote)
-		out.SetOutlook(api.OutlookDown, api.DownUntil(out.Active))
 	case o.Protected && !spareVote: // a failover would work, but the active node depends on another member for its quorum
 		out.ProtectionReasons = append(out.ProtectionReasons, api.ReasonNoSpareVote)
 	case out.State == api.StateActive && proven.Holds():
@@ -104,6 +106,9 @@ func ServiceStatus(c *snapshot.Detail, view *plan.View, s *state.Service) api.Se
 	}
 	if out.Protection == api.Degraded && len(out.ProtectionReasons) == 0 && !o.Protected { // of a protected one that is not ready, the state and the note tell why
 		out.ProtectionReasons = append(out.ProtectionReasons, api.ReasonNoStandby)
+	}
+	if out.State == api.StateStopping {
+		out.SetOutlook(api.OutlookNone, "-")
 	}
 	flapping, down := service.Flaps(c.State(), s, f.Since, rep.Ready && rep.Serving, gaveUp)
 	// One that has gone as often as it may stays: its node speaks of it.
@@ -122,6 +127,8 @@ func ServiceStatus(c *snapshot.Detail, view *plan.View, s *state.Service) api.Se
 		out.Identity = append(out.Identity, id)
 	}
 	switch {
+	case withoutData:
+		out.Note = "the service was restored from a backup, which contains none of its data. Run hanode service start " + s.Name + ", which says how to provide any missing files"
 	case down:
 		out.Note = flapping.String()
 	case out.State == api.StateFailed && alive: // its node knows why

@@ -44,6 +44,9 @@ func TestStateAndProtectionOfAService(t *testing.T) {
 		"!Remedy:")
 	when("lease lost", func(r *rig) { r.SetReport("db", "a", func(p *decide.Report) { p.Serving = false }) },
 		"DOWN: no active node")
+	when("restored without data", func(r *rig) {
+		r.edit(func(s *state.Service) { s.Stopped, s.Files, s.Lock.Holder.Node, s.Lock.Epoch = true, 2, 0, 1<<32 })
+	}, "State:stopped", "Protection:degraded", "contains none of its data")
 	when("standby lost", func(r *rig) { r.Down("b") }, "Protection:degraded", "DOWN until a returns", "!Standby:")
 	when("standby behind", func(r *rig) { r.SetInSync("db", "a") }, "Protection:degraded ProtectionReasons:[standby-behind]")
 	when("standby not ready", func(r *rig) { r.unready("b") },

@@ -90,6 +90,9 @@ func joinGroups(s survey.Views, shared []snapshot.Shared, views []api.SiteServic
 		if !u.Divided() {
 			if heirs, whyNot := s.Takers(u, always); heirs == nil && len(s.NodesAt(sv.Other)) > 0 {
 				v.Outlook, v.IfLost = api.OutlookDown, fmt.Sprintf("DOWN, because %s cannot take over group %s: %s", sv.Other, sv.Group, whyNot)
+				if sv.State == api.SiteAway && sv.Isolated {
+					v.Outlook, v.IfLost = api.OutlookUnknown, unknownIfIsolated+sv.Other
+				}
 				if changesSite(v.Remedy) && v.Remedy.Site == sv.Other {
 					v.Remedy = nil
 				}

@@ -43,6 +43,8 @@ func remedyFor(s survey.Views, sv *snapshot.Shared, v *api.SiteService, f peerFa
 		manual := &api.SiteService{}
 		return failoverRemedy(s, sv, manual, f, fmt.Sprintf("%s no longer knows %s, as after a restore from an older backup or snapshot. "+
 			"Stop hanode on all its nodes until this command has finished, which also interrupts the services there.", sv.Holder, sv.Name))
+	case v.Unheld && !(hasQuorum(s, sv.Holder) && hasQuorum(s, sv.Other)): // one of the logs may be outdated
+		return nil
 	case v.Unheld:
 	case v.Serving == nil || v.Serving.Protection != api.Down:
 		return nil
@@ -110,7 +112,7 @@ func failoverRemedy(s survey.Views, sv *snapshot.Shared, v *api.SiteService, f p
 	if r := unbarFirst(s, sv, heir); r != nil {
 		return r
 	}
-	if heir == nil || v.Failover == "automatic" && v.NotAutomatic == "" {
+	if heir == nil || heir.Unplaced != "" && sv.Group == "" || v.Failover == "automatic" && v.NotAutomatic == "" {
 		return nil
 	}
 	r := declare(api.OpSiteFailover, sv, heir.Node, sv.Other, sv.Holder, f)

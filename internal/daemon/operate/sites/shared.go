@@ -145,6 +145,11 @@ func (b *Handlers) sharedForClaimant(run ticket.RunID) []snapshot.Shared {
 	all := b.Cluster.Shared()
 	for i := range all {
 		s, t := &all[i], b.Tickets.Standing(all[i].Name)
+		if s.Lock != nil && s.Lock.Unbar != nil {
+			if run := b.Local.Service(s.Name); run != nil && run.WhyUnready() != "" { // lifting the restriction would not be enough
+				s.Lock.Unbar = nil
+			}
+		}
 		if t.Waits != "" && s.State == api.SiteHere {
 			s.State, s.Active = api.SiteUnconfirmed, ""
 		}

@@ -268,6 +268,8 @@ func setAside(s survey.Views) (sets []api.SiteAside) {
 	return sets
 }
 
+const unknownIfIsolated = "unknown, because this node cannot reach all nodes at "
+
 // outlookOf says what the loss of the holding site would mean for a service. peerSilent is the time since the other site was last heard.
 func outlookOf(s survey.Views, sv *snapshot.Shared, peerSilent time.Duration) api.SiteService {
 	out := sv.SiteService
@@ -291,6 +293,8 @@ func outlookOf(s survey.Views, sv *snapshot.Shared, peerSilent time.Duration) ap
 	switch order := fmt.Sprintf("down until \"%s\" at %s", api.OpSiteFailover.Command(api.SiteMoveRequest{Service: sv.Unit()}), sv.Other); {
 	case len(s.NodesAt(sv.Other)) == 0:
 		out.Outlook, out.IfLost = api.OutlookUnknown, "unknown, because "+sv.Other+" is unreachable"
+	case sv.State == api.SiteAway && sv.Isolated && (heir == nil || heir.Unplaced != ""):
+		out.Outlook, out.IfLost = api.OutlookUnknown, unknownIfIsolated+sv.Other
 	case heir == nil:
 		out.Outlook, out.IfLost = api.OutlookDown, "DOWN, because no node at "+sv.Other+" can take over"
 	case heir.Unplaced != "":

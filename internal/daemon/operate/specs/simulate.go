@@ -35,6 +35,12 @@ func (b *Handlers) SimulationInput(_ context.Context, r api.SimulationRequest) (
 		}
 	}
 	st.Decisions, st.Events, st.Specs, st.Spec.Source, st.Operators = nil, nil, nil, nil, nil
+	for _, d := range c.State().Decisions { // an automatic failback depends on how the earlier ones ended
+		if sv := st.Compiled().Service(d.Service); sv != nil && sv.Failback == "automatic" {
+			d.Seen, d.Steps = nil, nil
+			st.Decisions = append(st.Decisions, d)
+		}
+	}
 	for _, l := range b.Mesh.Links() {
 		if m := st.MemberByID(l.Peer); m != nil && l.Up && l.RTT > 0 {
 			if best, ok := out.RTTMs[m.Name]; !ok || l.RTT < best.D() {
