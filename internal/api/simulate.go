@@ -73,6 +73,8 @@ type SimulatedOutcome struct {
 	Outlook       Outlook        `json:"outlook"`
 	IfActiveFails string         `json:"if_active_fails"`
 	Why           List[string]   `json:"why"` // the decisions of a typical run
+
+	OtherSite string `json:"other_site,omitempty"` // how the second site, which is not simulated, can change this outcome
 }
 
 // SimulatedTime is the distribution of a duration over runs.

@@ -54,10 +54,16 @@ func simulatedOutcome(w io.Writer, v *api.SimulatedService, x *api.SimulatedOutc
 	if x.Unhealthy {
 		tone = amber
 	}
+	if x.OtherSite != "" {
+		text, tone = text+", depending on the other site", amber
+	}
 	fmt.Fprintf(w, "  %d of %s: %s\n", x.Runs, count(int64(runs), "run"), o.paint(tone, clean(text)))
 	line := func(name, text string) { wrap(w, o, "  "+label(name), text) }
 	if x.Unhealthy {
 		line("warning", x.Active+" reports a problem with this service, so it may not run there. See hanode alarm list.")
+	}
+	if x.OtherSite != "" {
+		line("warning", x.OtherSite)
 	}
 	if t := x.Outage; t != nil {
 		start := "which has not been measured"

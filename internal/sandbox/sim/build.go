@@ -84,7 +84,7 @@ func (w *world) build() {
 }
 
 func (w *world) newHost(name string, role cluster.Role) *host {
-	h := &host{w: w, i: len(w.hosts), name: name, role: role, raft: part{leader: -1}}
+	h := &host{w: w, i: len(w.hosts), name: name, role: role, raft: part{leader: -1}, proposals: map[*proposal]bool{}}
 	binary.BigEndian.PutUint64(h.id[:], w.rng.Uint64())
 	h.wallOff = w.rng.Int64N(2000) - 1000
 	h.reboot()

@@ -228,12 +228,17 @@ func (v *volume) open() bool {
 // volumeLoop lets the volume servers do what they do.
 func (w *world) volumeLoop() {
 	w.after(w.coarser(w.between(5*time.Millisecond, 40*time.Millisecond)), w.volumeLoop)
+	w.replicateOnce(2)
+}
+
+// replicateOnce lets each active node write with a chance of one in n, and send its data.
+func (w *world) replicateOnce(n int) {
 	for _, h := range w.hosts {
 		for _, v := range h.volumes {
 			if !v.live() || v.leads == 0 {
 				continue
 			}
-			if v.open() && len(v.ops) < w.maxOps() && w.chance(2) && v.takesWrite() {
+			if v.open() && len(v.ops) < w.maxOps() && w.chance(n) && v.takesWrite() {
 				w.lastOp++
 				seq := uint64(1)
 				if n := len(v.ops); n > 0 {
@@ -242,7 +247,7 @@ func (w *world) volumeLoop() {
 				v.ops = append(v.ops, op{id: w.lastOp, pos: cluster.Position{Epoch: v.leads, Gen: v.facts.Gen, Seq: seq}, sync: w.chance(3)})
 			}
 			for _, m := range v.facts.Peers {
-				if m.Member != no(h.i) {
+				if m.Member != no(h.i) && !m.Remote {
 					v.feed(m.Run)
 				}
 			}
@@ -316,10 +321,14 @@ func (v *volume) transmit(m cluster.Run, s *stream) {
 			case !ok:
 				s.dead = true
 			case ok && v.conns[m.Member] == s:
+				opened := !s.open
 				s.open = true
 				s.got = max(s.got, len(ops))
 				s.durable = max(s.durable, durable)
 				s.flight = slices.DeleteFunc(s.flight, func(t int64) bool { return t <= sent })
+				if opened && w.script != nil { // a random run lets the report lag
+					v.tell(m, s)
+				}
 				v.settle()
 			}
 		})
@@ -344,7 +353,7 @@ func (v *volume) take(from *host, e cluster.Epoch, ops []op, inc cluster.Incarna
 		return 0, min(v.disk, n), true // an older frame of the same stream
 	}
 	v.disk = min(v.disk, n)
-	v.ops = append(v.ops[:n:n], ops[n:]...)
+	v.ops = ops // its capacity is its length, so an append copies it
 	for i, o := range v.ops {
 		if o.sync || durably {
 			v.disk = max(v.disk, i+1)

@@ -51,7 +51,7 @@ type host struct {
 	volumes   []*volume
 	lastFrame decide.Frame
 	lastSent  decide.Frame
-	proposals int
+	proposals map[*proposal]bool // unanswered
 	orders    map[uint64]string
 	slow      time.Duration // of the local machine
 	pauses    int
@@ -146,7 +146,7 @@ func (h *host) start() {
 	for _, g := range h.gates {
 		g.open, g.until, g.closing, g.failed, g.acked, g.busy = false, min(g.until, w.t), 0, false, 0, 0
 	}
-	h.inbox, h.deferred, h.rest, h.tickAt, h.proposals = nil, nil, nil, 0, 0
+	h.inbox, h.deferred, h.rest, h.tickAt, h.proposals = nil, nil, nil, 0, map[*proposal]bool{}
 	h.orders = map[uint64]string{}
 	h.started = w.t
 	for _, v := range h.volumes {
@@ -296,7 +296,7 @@ func (h *host) again() {
 		}
 		return
 	}
-	r := h.real(h.core.Next(h.now()))
+	r := max(h.real(h.core.Next(h.now())), w.t+int64(w.minTimer))
 	if h.tickAt != 0 && h.tickAt <= r {
 		return
 	}

@@ -15,10 +15,10 @@ var specLimits = []struct {
 	text    string
 }{
 	{func(s *cluster.ServiceSpec) bool { return len(s.Remotes) > 0 },
-		"The second site of %s. It never takes over here, and this site never waits for it or for the arbiter."},
+		"The second site of %s. An outcome that depends on it or on the arbiter says so."},
 	{func(s *cluster.ServiceSpec) bool {
 		return slices.ContainsFunc(s.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "async" })
-	}, "The replication lag of %s. Asynchronous replicas are simulated as synchronous ones."},
+	}, "The replication lag of %s. An asynchronous volume misses no writes here."},
 	{func(s *cluster.ServiceSpec) bool { return len(s.Memories) > 0 },
 		"The memory checkpoints of %s. Regions are simulated as synchronous volumes."},
 	{func(s *cluster.ServiceSpec) bool { return len(s.Hooks) > 0 },
@@ -60,14 +60,21 @@ func (l *live) notCovered(steps []step, version string) (out []string) {
 			out = append(out, fmt.Sprintf(text, listed(names)))
 		}
 	}
-	add("The resync of %s. Replicas that are reachable but not in sync now stay that way here.", func(s *state.Service) bool { return l.behind(s) != 0 })
+	add("The resync of %s. Replicas that are reachable but not in sync now stay that way here.", func(s *state.Service) bool { return !s.Stopped && l.behind(s) != 0 })
 	add("The scheduled switchover of %s.", func(s *state.Service) bool { return s.Appointment != nil && s.Appointment.Missed == "" })
 	add("The problem with fencing of %s that hanode status reports. Fencing always works here.", func(s *state.Service) bool { return l.service(s.Name).FenceDoubt != 0 })
 	if slices.ContainsFunc(steps, func(s step) bool { return s.verb == returns || s.verb == heals }) {
 		add("The time to resynchronize %s. A replica that reconnects catches up immediately here.", func(s *state.Service) bool { return s.Lock.Data })
 	}
 	if gone := l.summary.Unreachable; gone != 0 {
-		out = append(out, "The reason why members are unreachable now ("+l.names(gone)+"). They are simulated as powered off.")
+		out = append(out, "The reason why members are unreachable now ("+l.names(gone)+"). They are simulated as powered off, so heal does not bring them back, and as undamaged when they return.")
+	}
+	hidden := l.cutFrom(l.summary.Self)
+	for i := range l.state.Services {
+		hidden |= l.state.Services[i].Side.Excluded &^ l.summary.Unreachable
+	}
+	if hidden != 0 {
+		out = append(out, "The health of members that are excluded or do not report to "+l.in.Node+" ("+l.names(hidden)+"). They are simulated as healthy, and as serving what the log assigns to them.")
 	}
 	if l.next != nil {
 		out = append(out, "Validation of the spec on the nodes, and restarts that applying it causes. See hanode apply --plan.")

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/failover/decide"
@@ -17,14 +18,15 @@ import (
 
 // live is the real cluster, reduced to one site. All runs share it, and none changes it.
 type live struct {
-	in       *api.SimulationInput
-	summary  decide.Summary
-	state    *state.State
-	snapshot []byte         // of state
-	next     *state.Command // applies the spec of the request; nil: there is none
-	final    *state.State   // state after next
-	spec     *cluster.Spec  // of final, but with its remote blocks
-	away     []string       // services that the other site owns
+	in          *api.SimulationInput
+	summary     decide.Summary
+	state       *state.State
+	snapshot    []byte         // of state
+	next        *state.Command // applies the spec of the request; nil: there is none
+	final       *state.State   // state after next
+	spec        *cluster.Spec  // of final, but with its remote blocks
+	unconfirmed []string       // services that wait for a confirmation from the other site (T5)
+	away        []string       // services that the other site owns
 }
 
 func load(in *api.SimulationInput) (*live, error) {
@@ -62,7 +64,11 @@ func load(in *api.SimulationInput) (*live, error) {
 		return s.Lock.Ticket.Elsewhere()
 	})
 	for i := range st.Services {
-		st.Services[i].Lock.Ticket = ticket.Record{}
+		s := &st.Services[i]
+		if t := s.Lock.Ticket; t.Holds() && t.Sure&^l.summary.Unreachable == 0 {
+			l.unconfirmed = append(l.unconfirmed, s.Name)
+		}
+		s.Lock.Ticket = ticket.Record{}
 	}
 	if st.Compiled() != nil {
 		if st.Spec.Compiled, err = l.oneSite(st.Compiled()); err != nil {
@@ -146,12 +152,22 @@ func (l *live) names(set cluster.MemberSet) string {
 	return cmp.Or(strings.Join(names, ", "), "none")
 }
 
-// behind returns the reachable nodes whose replica of a service is not in sync.
+// cutFrom returns the running members that a partition separates from one member.
+func (l *live) cutFrom(n cluster.MemberNo) (out cluster.MemberSet) {
+	for _, pair := range l.summary.Partitions {
+		if both := cluster.SetOf(pair[:]...); both.Has(n) {
+			out |= both.Without(n)
+		}
+	}
+	return out
+}
+
+// behind returns the reachable nodes whose replica of a service is not in sync, for another reason than a partition.
 func (l *live) behind(s *state.Service) cluster.MemberSet {
-	if !s.Lock.Data || l.service(s.Name).Active == 0 {
+	if !s.Lock.Data || l.service(s.Name).Active == 0 && !s.Stopped {
 		return 0
 	}
-	return s.Lock.Eligible &^ s.Lock.InSync &^ l.summary.Unreachable
+	return s.Lock.Eligible &^ s.Lock.InSync &^ l.summary.Unreachable &^ l.cutFrom(s.Lock.Holder.Node)
 }
 
 // rebuild makes the world a copy of the live cluster. Each member continues its real incarnation, so the active nodes
@@ -174,6 +190,10 @@ func (s *script) rebuild() {
 	for i := range l.state.Services {
 		s.copyService(&l.state.Services[i])
 	}
+	up := uptime
+	if l.summary.Unreachable != 0 && l.summary.LeaderUp > 0 && w.o.Seed%2 == 0 { // a leader that has just started prefers a node that returns
+		up = min(up, l.summary.LeaderUp)
+	}
 	var running []*host
 	for _, h := range w.hosts {
 		if h.gone || l.summary.Unreachable.Has(no(h.i)) {
@@ -181,7 +201,7 @@ func (s *script) rebuild() {
 		}
 		running = append(running, h)
 		h.up, h.life, h.orders = true, 1, map[uint64]string{}
-		h.core = decide.New(decide.Config{ID: h.id, Role: h.role, Inc: h.inc, Boot: h.boot, Version: "sim"}, h.now().Add(-uptime), l.state.Clone())
+		h.core = decide.New(decide.Config{ID: h.id, Role: h.role, Inc: h.inc, Boot: h.boot, Version: "sim"}, h.now().Add(-up), l.state.Clone())
 		h.raft.timeout = w.between(raftT, 2*raftT)
 	}
 	for _, h := range running {
@@ -239,8 +259,21 @@ func (s *script) connect() {
 func (s *script) copyService(v *state.Service) {
 	real := s.live.service(v.Name)
 	s.behind[v.No] = s.live.behind(v)
-	for _, n := range (v.Lock.Eligible &^ s.live.summary.Unreachable).List() {
+	for _, n := range (v.Lock.Eligible &^ s.live.summary.Unreachable &^ s.live.cutFrom(s.live.summary.Self) &^ v.Side.Excluded).List() {
 		s.health[onHost{int(n) - 1, v.No}] = decide.Health{Service: v.No, Ready: real.Ready.Has(n), Unhealthy: real.Unhealthy.Has(n), FenceDoubt: real.FenceDoubt.Has(n)}
+		s.w.hosts[n-1].volume(v.No).fs.failed = real.Unusable.Has(n)
+	}
+	if real.Active != 0 {
+		return
+	}
+	// After a power loss, the replica with the most data is promoted. Where that is not known yet, the runs differ.
+	for _, n := range v.Lock.InSync.List() {
+		last := op{pos: cluster.Position{Epoch: v.Lock.Epoch, Gen: v.Lock.Gen, Seq: 1 + s.w.rng.Uint64N(2)}}
+		if i := slices.IndexFunc(real.Durable, func(d lock.Durable) bool { return d.Node.Node == n }); i >= 0 && len(real.Durable) == v.Lock.InSync.Len() {
+			last.pos = cluster.Position{Epoch: real.Durable[i].Epoch, Gen: real.Durable[i].Gen, Seq: real.Durable[i].Seq}
+		}
+		replica := s.w.hosts[n-1].volume(v.No)
+		replica.ops, replica.disk = []op{last}, 1
 	}
 }
 

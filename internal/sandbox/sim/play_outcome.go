@@ -22,7 +22,7 @@ type outcome struct {
 
 // key is equal for outcomes that differ only in their timing.
 func (o *outcome) key() string {
-	return fmt.Sprint(o.Result, o.ServedBy, o.Unhealthy, o.DataLoss, o.IfActiveFails, o.whyDown)
+	return fmt.Sprint(o.Result, o.ServedBy, o.Unhealthy, o.DataLoss, o.IfActiveFails, o.whyDown, o.OtherSite)
 }
 
 // maxDecisions is how many of the last decisions explain an outcome.
@@ -69,10 +69,24 @@ func (s *script) outcomes() map[string]outcome {
 				o.outage = t.outage
 			}
 		}
+		o.OtherSite = s.dependsOnOtherSite(v, &o)
 		o.Why = o.Why[max(0, len(o.Why)-maxDecisions):]
 		out[v.Name] = o
 	}
 	return out
+}
+
+// dependsOnOtherSite says how the second site, which is not simulated, could change an outcome. It returns "" if it could not.
+func (s *script) dependsOnOtherSite(v *state.Service, o *outcome) string {
+	spec := s.live.spec.Service(v.Name)
+	switch other := spec.OtherSite(); {
+	case other == "" || v.Stopped:
+	case spec.SiteFailover == "automatic" && (o.Result == api.SimulatedDown || o.outage > spec.TicketTime()/2):
+		return "this site stops serving, so " + other + " may take over automatically (see hanode site status)"
+	case o.Active != "" && (s.allNodesOff || slices.Contains(s.live.unconfirmed, v.Name)):
+		return o.Active + " starts the service only after " + other + " or the arbiter has confirmed that it does not run there"
+	}
+	return ""
 }
 
 // result classifies a service that is served at the end.

@@ -2,11 +2,13 @@ package sim
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/plan"
 )
 
 // script is the state of one run of Play. It applies the events, and follows where each service is served.
@@ -15,10 +17,11 @@ type script struct {
 	w    *world
 	live *live
 
-	health     map[onHost]decide.Health                // what a node reports, if it is known; otherwise it is ready
-	behind     map[cluster.ServiceNo]cluster.MemberSet // replicas that do not catch up
-	partitions map[[2]int]bool
-	rebooted   bool // a member has booted during the run
+	health      map[onHost]decide.Health                // what a node reports, if it is known; otherwise it is ready
+	behind      map[cluster.ServiceNo]cluster.MemberSet // replicas that do not catch up
+	partitions  map[[2]int]bool
+	rebooted    bool // a member has booted during the run
+	allNodesOff bool // at some point of the run
 
 	began         int64
 	firstDecision uint64  // the last one before the events
@@ -61,11 +64,32 @@ func (s *script) track(n cluster.ServiceNo) *track {
 // begin discards what happened before the first event.
 func (s *script) begin() {
 	s.began, s.firstDecision = s.w.t, s.newest().LastDecision
+	s.giveUpWhereUnhealthy()
 	for n, t := range s.tracks {
 		if s.serving(n) {
 			*t = track{host: t.host, ttl: t.ttl, before: t.host.name, servedBy: []string{t.host.name}}
 		} else {
 			*t = track{}
+		}
+	}
+}
+
+// staysUnhealthy reports whether a service is unhealthy on a node of the real cluster. A restart does not repair that.
+func (s *script) staysUnhealthy(h *host, n cluster.ServiceNo) bool {
+	if s.live == nil || s.live.state.Service(n) == nil {
+		return false
+	}
+	return s.live.service(s.live.state.Service(n).Name).Unhealthy.Has(no(h.i))
+}
+
+// giveUpWhereUnhealthy lets such nodes hand their services over as soon as another node can take them.
+func (s *script) giveUpWhereUnhealthy() {
+	s.w.after(time.Second, s.giveUpWhereUnhealthy)
+	for _, h := range s.w.hosts {
+		for _, g := range h.gates {
+			if spec := s.live.spec.Service(g.name); g.open && spec != nil && spec.OnFailure.Then == "failover" && s.staysUnhealthy(h, g.no) {
+				h.post(decide.Health{Service: g.no, Unhealthy: true, GaveUp: "the service is unhealthy", Then: "failover"})
+			}
 		}
 	}
 }
@@ -107,6 +131,9 @@ func (s *script) interrupted(h *host, n cluster.ServiceNo) {
 func (s *script) opens(h *host, a decide.Extend) {
 	s.serves(h, a.Service)
 	s.track(a.Service).ttl = a.TTL
+	if plan.NeverInSync(h.core.State().Compiled().Service(h.gate(a.Service).name)) {
+		s.behind[a.Service] = ^cluster.MemberSet(0)
+	}
 	if report := s.healthOf(h, a.Service); !report.Unhealthy { // a standby that was still starting
 		report.Ready = true
 		s.health[onHost{h.i, a.Service}] = report
@@ -128,6 +155,9 @@ func (s *script) serves(h *host, n cluster.ServiceNo) {
 
 // restarted assumes that a restart in place repairs a failed service.
 func (s *script) restarted(h *host, n cluster.ServiceNo) {
+	if s.staysUnhealthy(h, n) {
+		return
+	}
 	delete(s.health, onHost{h.i, n})
 	if g := h.gate(n); g.open && s.track(n).host == h {
 		s.serves(h, n)
@@ -138,7 +168,9 @@ func (s *script) healthOf(h *host, n cluster.ServiceNo) decide.Health {
 	if report, ok := s.health[onHost{h.i, n}]; ok {
 		return report
 	}
-	return decide.Health{Service: n, Ready: true}
+	st := h.core.State()
+	v := st.Service(n)
+	return decide.Health{Service: n, Ready: v == nil || !v.Stopped || st.Compiled().Service(v.Name).Run != "everywhere"}
 }
 
 func (s *script) apply(e step) {
@@ -156,6 +188,7 @@ func (s *script) apply(e step) {
 		}
 		h.crash()
 		h.reboot()
+		s.allNodesOff = s.allNodesOff || !slices.ContainsFunc(w.hosts, func(h *host) bool { return h.up && h.role == cluster.RoleNode })
 	case hangs:
 		if h.up && !h.paused {
 			h.paused = true

@@ -30,6 +30,7 @@ type proposal struct {
 	data    []byte
 	voters  []int // a change of the configuration, instead of data
 	by      *host
+	via     *host // the member that relays it, or by
 	life    uint32
 	reply   func(state.Outcome, error)
 	done    bool
@@ -339,7 +340,7 @@ func (w *world) answer(p *proposal, at *host, err error) {
 		return
 	}
 	w.after(w.latency(at.i, p.by.i), func() {
-		if p.done || p.by.life != p.life || !w.conn(at.i, p.by.i) {
+		if p.done || p.by.life != p.life || !w.conn(at.i, p.via.i) || !w.conn(p.via.i, p.by.i) {
 			return // the time-out answers
 		}
 		p.done = true
@@ -414,14 +415,14 @@ func (w *world) apply(h *host, upto int) (out state.Outcome) {
 
 // propose brings a command to the leader: directly, or through one other member.
 func (w *world) propose(h *host, data []byte, voters []int, reply func(state.Outcome, error)) {
-	p := &proposal{data: data, voters: voters, by: h, life: h.life, reply: reply}
-	h.proposals++
-	if h.proposals > 300 && w.script == nil {
+	p := &proposal{data: data, voters: voters, by: h, via: h, life: h.life, reply: reply}
+	h.proposals[p] = true
+	if len(h.proposals) > 300 && w.script == nil {
 		w.fail("%s has more than 300 proposals under way", h.name)
 	}
 	was := p.reply
 	p.reply = func(o state.Outcome, err error) {
-		h.proposals--
+		delete(h.proposals, p)
 		if was != nil {
 			was(o, err)
 		}
@@ -449,14 +450,14 @@ func (w *world) route(p *proposal, until int64) {
 	}
 	to, d := -1, time.Duration(0)
 	if l := h.raft.leader; l >= 0 && w.dials(h.i, l) && w.hosts[l].up {
-		to, d = l, w.latency(h.i, l)
+		to, d, p.via = l, w.latency(h.i, l), h
 	} else {
 		for _, r := range w.hosts {
 			if r == h || r.gone || !w.alike(h, r) {
 				continue
 			}
 			if l := r.raft.leader; l >= 0 && w.dials(r.i, l) && w.hosts[l].up {
-				to, d = l, w.latency(h.i, r.i)+w.latency(r.i, l)
+				to, d, p.via = l, w.latency(h.i, r.i)+w.latency(r.i, l), r
 				break
 			}
 		}

@@ -102,8 +102,9 @@ type world struct {
 	lastOp  uint64
 	site    site // nil unless it is one of two sites
 
-	script   *script // nil unless Play drives it
-	wallBase int64   // the wall clock at the start, ms
+	script   *script       // nil unless Play drives it
+	minTimer time.Duration // shorter timers fire this late, which saves events
+	wallBase int64         // the wall clock at the start, ms
 
 	// With machines only.
 	linked bool // as they were last told
