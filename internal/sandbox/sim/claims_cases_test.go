@@ -1,0 +1,96 @@
+package sim
+
+import (
+	"cmp"
+	"strings"
+	"testing"
+
+	"github.com/hanode/hanode/cluster/ticket"
+	"github.com/hanode/hanode/internal/api"
+)
+
+// These states are too rare for a short random walk. Each gets the same judge, and want must appear in its description.
+func TestClaimsInRareStates(t *testing.T) {
+	service := func(name, kind, nodes, options string) serviceConfig {
+		return serviceConfig{name, kind, cmp.Or(map[string]string{"async": "async"}[kind], "sync"), strings.Fields(nodes), options + "\n"}
+	}
+	db := func(kind, nodes, options string, others ...serviceConfig) []serviceConfig {
+		return append([]serviceConfig{service("db", kind, nodes, options)}, others...)
+	}
+	const requires, manual = `requires = ["db"]`, `failover = "manual"`
+	for _, x := range []struct {
+		name, members string
+		services      []serviceConfig
+		steps, want   string
+	}{
+		{"the nodes are partitioned", "a b w", db("cold", "a b", ""), "cut a b", "unknown: a cannot reach b"},
+		{"the leader cannot reach the standby", "a b c w w2", db("volume", "a b", ""), "lead c, cut b c, kill a", "db active b"},
+		{"the first standby would have no quorum", "a b c w w2", db("cold", "c a b", ""), "kill w2, cut a w", "unknown"},
+		{"the active node has no vote", "a b", db("cold", "b a", ""), "lead a", "automatic failover to a"},
+		{"a required service cannot be fenced", "a b w", db("fenced", "a b", "", service("web", "cold", "a b", requires)), "fence a", "web active a[] degraded"},
+		{"an earlier service cannot start", "a b w", db("cold", "a b", "", service("web", "cold", "a b", `after = ["db"]`)), "break b db", "tries b, if db starts"},
+		{"an exclusion would end", "a b c", db("exclusive", "a b c", "", service("web", "cold", "a b", requires)), "lead c, cut a b", "unknown"},
+		{"a failback would strand a service", "a b w", db("cold", "a b", withFailback, service("web", "volume", "a b", requires)), "kill a, slow a, start a", "web active b"},
+		{"a waiting service would take the capacity", "a b w", db("cold", "a b", "", service("web", "cold", "b", "load = 60\n"+requires), service("app", "cold", "a b", "load = 60\n"+requires)), "lead w", "app active a[] degraded"},
+		{"a pause suspends on_partition", "a b w", db("exclusive", "a b", ""), "pause a, kill w", "other nodes keep serving"},
+		{"a pinned service fails", "a b w", db("cold", "a b", manual), "kill w, break a db", "hanode failover db"},
+		{"force has an unhealthy target", "a b w", db("async", "a b", ""), "break b db, kill a", "b reports a problem"},
+		{"an asynchronous replica returns", "a b w", db("async", "a b", ""), "kill b, break a db, start b", "DOWN: failed on a"},
+		{"the other site takes over", "a b w/x", db("volume", "a b", withRemote+withSiteFailover), "kill b, kill a", "db active x"},
+		{"the other site avoids a node", "a b w/x y wl", db("volume", "a b", withRemote+withSiteFailover), "avoid x", "protected"},
+	} {
+		t.Run(x.name, func(t *testing.T) {
+			k := newWalk(t, 1, newTally())
+			k.d = &deployment{rng: k.d.rng, profile: "wan", services: x.services}
+			for i, members := range strings.Split(x.members, "/") {
+				if k.d.addSite(siteNames[i], members); i > 0 {
+					k.d.registers = map[string]*ticket.Register{}
+				}
+			}
+			var c *claims
+			got := ""
+			k.d.inSession(t, func(s *session) {
+				k.start(s)
+				for step := range strings.SplitSeq(x.steps, ", ") {
+					k.perform(s, strings.Split(step, " "))
+				}
+				if c = k.collect(s); k.nextRemedy(s, "db") != nil {
+					got = k.nextRemedy(s, "db").Sentence()
+				}
+			})
+			k.judge(c)
+			for _, st := range k.shown {
+				got += "\n" + describe(st)
+			}
+			if !strings.Contains(got, x.want) || len(k.contradictions) > 0 {
+				t.Errorf("want %q and no contradiction, got %s\n%v", x.want, got, k.contradictions)
+			}
+		})
+	}
+}
+
+// perform takes one step, which is a verb, a member and further arguments.
+func (k *walk) perform(s *session, words []string) {
+	m, e := k.d.named(words[1]), happening{apply: func() {}}
+	switch words[0] {
+	case "kill":
+		e = happening{m.name + " dies", m.powerOff}
+	case "start":
+		e = happening{m.name + " returns", m.start}
+	case "cut":
+		e = happening{strings.Join(words, " "), func() { m.w.script.cut(m.i, k.d.named(words[2]).i) }}
+	case "lead":
+		m.w.candidate(m.host, true)
+	case "break":
+		m.broken[words[2]] = true
+	case "slow":
+		m.slowDisk = true
+	case "fence":
+		m.at.testFences("no response")
+	case "pause":
+		must(k.runCommand(s, operatorCommand{on: m, Command: api.OpPause.Command(api.PauseRequest{Service: "db"})}, false))
+	case "avoid":
+		must(k.runCommand(s, operatorCommand{on: m, Command: api.OpService.Command(api.ServiceRequest{Service: "db", Action: api.ActionAvoid, Node: m.name})}, false))
+	}
+	k.suffer(s, m.at, e)
+}
