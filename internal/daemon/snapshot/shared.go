@@ -75,8 +75,8 @@ func SharedOf(c *decide.Core) (all []Shared) {
 			s.State = api.SiteMoving
 		}
 		s.Barred, s.Lock = whyBarred(c, v), lockOf(c, v)
-		s.Isolated = slices.ContainsFunc(v.Lock.Eligible.List(), func(n cluster.MemberNo) bool {
-			return !c.Alive(n) && (!s.Lock.Quorum || c.Age(n) < st.Timing().Kick)
+		s.Isolated = !s.Lock.Quorum || slices.ContainsFunc(v.Lock.Eligible.List(), func(n cluster.MemberNo) bool {
+			return !c.Alive(n) && c.Age(n) < st.Timing().Kick
 		})
 		if s.Lock.Quorum { // the log of an isolated node may be outdated
 			s.Conceded = t.Conceded(ticket.Run(v.Lock.Holder))

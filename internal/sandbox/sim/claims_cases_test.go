@@ -25,6 +25,8 @@ func TestClaimsInRareStates(t *testing.T) {
 	}{
 		{"the nodes are partitioned", "a b w", db("cold", "a b", ""), "cut a b", "unknown: a cannot reach b"},
 		{"the leader cannot reach the standby", "a b c w w2", db("volume", "a b", ""), "lead c, cut b c, kill a", "db active b"},
+		{"the active node leads and cannot reach the standby", "a b w", db("cold", "a b", ""), "lead a, cut a b", "(leader w)"},
+		{"force would lose writes", "a b w", db("volume", "a b", ""), "kill b, lead w, kill a, start b, force b a", "hanode force db --to b"},
 		{"the first standby would have no quorum", "a b c w w2", db("cold", "c a b", ""), "kill w2, cut a w", "unknown"},
 		{"the active node has no vote", "a b", db("cold", "b a", ""), "lead a", "automatic failover to a"},
 		{"a required service cannot be fenced", "a b w", db("fenced", "a b", "", service("web", "cold", "a b", requires)), "fence a", "web active a[] degraded"},
@@ -87,6 +89,8 @@ func (k *walk) perform(s *session, words []string) {
 		m.slowDisk = true
 	case "fence":
 		m.at.testFences("no response")
+	case "force":
+		k.judgePlan(s, operatorCommand{on: m, Command: api.OpForce.Command(api.ForceRequest{Service: "db", To: m.name, AcceptLoss: true, VerifiedOff: words[2:]})})
 	case "pause":
 		must(k.runCommand(s, operatorCommand{on: m, Command: api.OpPause.Command(api.PauseRequest{Service: "db"})}, false))
 	case "avoid":

@@ -180,6 +180,7 @@ func (k *walk) judgeSiteLoss(c *claims, site *datacenter) {
 		site.each((*machine).powerOff)
 		var all []prediction
 		for _, v := range owned {
+			k.note("forecast for", v.Name, v.IfLost)
 			all = append(all, prediction{"site forecast " + string(v.Outlook), c.sites.Node, v.Name, func() bool { return (d.servedBy(v.Name) != nil) == (v.Outlook == api.OutlookFailover) }})
 		}
 		k.verify(s, settleFor, all)
@@ -229,14 +230,16 @@ func (k *walk) nextRemedy(s *session, service string) *api.Remedy {
 func (k *walk) followRemedy(s *session, service string, r *api.Remedy) {
 	d := k.d
 	write, claim, obstacles := d.lastAcknowledged(service), "remedy", d.obstacles(service)
-	running := d.running()
+	running, served := d.running(), func() bool { return d.servedBy(service) != nil }
 	for tried := map[string]bool{}; r != nil && !tried[r.Line()]; r = k.nextRemedy(s, service) {
 		if named := where(d.machines, func(m *machine) bool {
 			return m.broken[service] && strings.Contains(r.Text, " "+m.name+" reports a problem")
 		}); named != nil {
 			k.note("repair", service, "on", named[0].name, "as the remedy says")
 			delete(named[0].broken, service)
-			k.settle(s)
+			if k.settle(s); k.nextRemedy(s, service) == nil {
+				s.runUntil(coldStart, served)
+			}
 			continue
 		}
 		tried[r.Line()] = true
@@ -257,7 +260,7 @@ func (k *walk) followRemedy(s *session, service string, r *api.Remedy) {
 		if claim = "remedy " + c.Op.Name; !k.expect(claim+" is accepted", accepted, service, err) {
 			return
 		}
-		if s.runUntil(settleFor, func() bool { return d.servedBy(service) != nil }) {
+		if s.runUntil(settleFor, served) || d.obstacles(service) >= obstacles && k.nextRemedy(s, service) == nil && s.runUntil(coldStart, served) {
 			break
 		}
 	}
@@ -269,7 +272,6 @@ func (k *walk) followRemedy(s *session, service string, r *api.Remedy) {
 		k.expect(claim+" starts another service", true)
 		return
 	}
-	s.runUntil(3*time.Minute, func() bool { return d.servedBy(service) != nil }) // cold_start_wait
 	k.expect(claim+" starts the service", d.servesAll(service, write), service, "is served by", d.servedBy(service), k.verdict(service))
 }
 
@@ -379,7 +381,7 @@ func (k *walk) suffer(s *session, site *datacenter, e happening) {
 		return
 	}
 	var wrong []api.SimulatedService
-	for _, runs := range []int{1, 4, 32} { // more runs only add outcomes
+	for _, runs := range []int{1, 4, 32, 500} { // more runs only add outcomes
 		out, err := Play(context.Background(), in, PlayOptions{Events: e.text, Runs: runs})
 		if err != nil {
 			k.counts["simulations that were refused"]++
@@ -390,7 +392,7 @@ func (k *walk) suffer(s *session, site *datacenter, e happening) {
 			wrong = where(out.Services, func(v api.SimulatedService) bool { return !k.d.cameTrue(site, &v) })
 			return len(wrong) == 0
 		}
-		if matches() || runs == 4 && s.runUntil(3*time.Minute, matches) {
+		if matches() || runs == 4 && s.runUntil(coldStart, matches) {
 			if k.expect("simulate", true); runs > 1 {
 				k.settle(s)
 			}

@@ -33,6 +33,8 @@ const (
 	settleFor = 8 * time.Second
 	// returnWithin is how long a service may take to return.
 	returnWithin = 20 * time.Second
+	// coldStart exceeds cold_start_wait.
+	coldStart = 3 * time.Minute
 )
 
 // A tally counts what the walks have visited and acted on.

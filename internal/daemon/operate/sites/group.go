@@ -42,6 +42,12 @@ func widen(u survey.Unit, sv *snapshot.Shared, r *api.Remedy) *api.Remedy {
 	return &wide
 }
 
+// movesWithLoss reports whether a service is down, and the other site may be missing some of its writes.
+func movesWithLoss(s survey.Views, sv *snapshot.Shared) bool {
+	best := s.Best(sv, s.UsableSpares(sv))
+	return survey.HasVolumes(sv) && s.ActiveOf(sv) == "" && best != nil && !s.Complete(sv, best)
+}
+
 // reunite returns the remedy for a member of a group of which each site owns a part, or nil.
 // If only one site knows all members, the group must move there, because the other site refuses a spec that divides a group.
 func reunite(s survey.Views, shared []snapshot.Shared, sv *snapshot.Shared) *api.Remedy {
@@ -87,6 +93,9 @@ func joinGroups(s survey.Views, shared []snapshot.Shared, views []api.SiteServic
 		}
 		u := survey.UnitOf(shared, sv)
 		v.Remedy = widen(u, sv, v.Remedy)
+		if r := v.Remedy; r.Is(api.OpSiteSwitchover.Operation) && slices.ContainsFunc(u, func(m *snapshot.Shared) bool { return movesWithLoss(s, m) }) {
+			v.Remedy = api.OpSiteSwitchover.Command(api.SiteMoveRequest{Service: sv.Name, To: sv.Other, AcceptLoss: true}).On(r.Node, r.Site, r.Text)
+		}
 		if !u.Divided() {
 			if heirs, whyNot := s.Takers(u, always); heirs == nil && len(s.NodesAt(sv.Other)) > 0 {
 				v.Outlook, v.IfLost = api.OutlookDown, fmt.Sprintf("DOWN, because %s cannot take over group %s: %s", sv.Other, sv.Group, whyNot)

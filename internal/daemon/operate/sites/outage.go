@@ -115,6 +115,9 @@ func failoverRemedy(s survey.Views, sv *snapshot.Shared, v *api.SiteService, f p
 	if heir == nil || heir.Unplaced != "" && sv.Group == "" || v.Failover == "automatic" && v.NotAutomatic == "" {
 		return nil
 	}
+	if there := s.ServiceOf(heir.Node, sv.Name); there.Term > sv.Term { // this node's log is outdated
+		return nil
+	}
 	r := declare(api.OpSiteFailover, sv, heir.Node, sv.Other, sv.Holder, f)
 	r.Text = fmt.Sprintf("%s Then start %s from the replica on %s. The newest writes may be lost: add --plan to see how many.", first, sv.Name, heir.Node)
 	if sv.Group != "" || sv.NoVolumes {
