@@ -18,3 +18,14 @@ func (s *State) CombiningAlerts() (names []string) {
 	}
 	return names
 }
+
+// pruneCombining forgets the alerts that the spec no longer has. The list is empty below feature level 6.
+func (s *State) pruneCombining() {
+	var kept []string
+	for _, a := range s.compiled.Alerts {
+		if slices.Contains(s.Combining, a.Name) {
+			kept = append(kept, a.Name)
+		}
+	}
+	s.Combining = kept
+}

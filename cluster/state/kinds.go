@@ -5,24 +5,23 @@ import (
 	"time"
 )
 
-// StepKind classifies a step of a decision's timeline. Except for StepOther and StepPromoteFailed, the values are those of the API.
+// StepKind classifies a step of a decision's timeline. Except for StepOther, the values are those of the API.
 //
 // A step that an older release wrote, or that passed through its snapshot, has no kind.
 type StepKind string
 
 const (
-	StepLastSeen      StepKind = "heard"   // the last heartbeat of the old active node
-	StepUnreachable   StepKind = "missed"  // it counts as unreachable
-	StepReleased      StepKind = "shut"    // it stopped the service itself
-	StepPromise       StepKind = "promise" // a voter will not renew its lease
-	StepQuorum        StepKind = "quorum"  // enough voters have promised
-	StepGrant         StepKind = "grant"   // the next epoch is committed
-	StepData          StepKind = "data"    // volumes or regions are available
-	StepAddress       StepKind = "address" // a virtual IP is announced
-	StepNotified      StepKind = "told"    // processes or clients were notified
-	StepPromoteFailed StepKind = "retry"   // a promote command has failed, and is being repeated
-	StepReady         StepKind = "ready"   // the service is ready
-	StepOther         StepKind = "other"
+	StepLastSeen    StepKind = "heard"   // the last heartbeat of the old active node
+	StepUnreachable StepKind = "missed"  // it counts as unreachable
+	StepReleased    StepKind = "shut"    // it stopped the service itself
+	StepPromise     StepKind = "promise" // a voter will not renew its lease
+	StepQuorum      StepKind = "quorum"  // enough voters have promised
+	StepGrant       StepKind = "grant"   // the next epoch is committed
+	StepData        StepKind = "data"    // volumes or regions are available
+	StepAddress     StepKind = "address" // a virtual IP is announced
+	StepNotified    StepKind = "told"    // processes or clients were notified
+	StepReady       StepKind = "ready"   // the service is ready
+	StepOther       StepKind = "other"
 )
 
 // Cause classifies why a service was granted to a node.

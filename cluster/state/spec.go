@@ -52,6 +52,7 @@ func (s *State) specApply(index uint64, c *Command) Outcome {
 	s.Spec = SpecVersion{N: s.Spec.N + 1, Source: a.Source, Compiled: a.Compiled, Who: c.Who, Reason: c.Reason, At: c.At}
 	before := s.compiled
 	s.compiled = spec
+	s.pruneCombining()
 	if spec.Profile != "auto" && s.Pinned == cluster.Ultrafast {
 		s.Pinned = "" // a later return to auto needs new evidence
 	}

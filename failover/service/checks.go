@@ -93,7 +93,9 @@ func (s *Runner) judgeChecks(news string) {
 	}
 	switch {
 	case ready && active:
-		s.condemned.Store(false)
+		if !s.checkIsFailing() {
+			s.condemned.Store(false)
+		}
 		s.noteReady(news)
 		s.noteUpEverywhere()
 		s.noteWell()
@@ -140,6 +142,18 @@ func (s *Runner) checkHangs() bool {
 	defer s.mu.Unlock()
 	for _, c := range s.checks {
 		if c.State == agent.StateFailed && c.Hung && !s.checkPaused(c.Name) {
+			return true
+		}
+	}
+	return false
+}
+
+// checkIsFailing reports whether a check that used to pass is failing, but has not reached its limit yet.
+func (s *Runner) checkIsFailing() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.checks {
+		if c.State == agent.StateFailing && c.LastOK != 0 && !s.checkPaused(c.Name) {
 			return true
 		}
 	}

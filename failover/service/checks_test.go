@@ -113,3 +113,25 @@ func TestAlarmsAndResultsOfChecksEndWithTheirSpec(t *testing.T) {
 		r.wantHealth("ready")
 	})
 }
+
+func TestAnExitCountsAsAFailedCheckOnlyIfTheCheckWasAlreadyFailing(t *testing.T) {
+	for _, then := range []supervise.EventKind{supervise.GaveUp, supervise.Restarting} {
+		for _, hung := range []bool{true, false} {
+			withRig(t, "check", func(r *rig) {
+				r.change(func(s *cluster.ServiceSpec) { s.Checks[0].Failures = 100 })
+				r.serve()
+				if r.inject("probe", errInjected); hung {
+					time.Sleep(2 * time.Second)
+				}
+				r.wantHealth("ready")
+				r.onProcess(supervise.Event{Kind: supervise.Exited, Role: supervise.Active})
+				r.onProcess(supervise.Event{Kind: then, Role: supervise.Active, Then: "failover"})
+				time.Sleep(2 * time.Second)
+				r.TellHealth()
+				if synctest.Wait(); r.health.CheckFailed != hung {
+					r.t.Errorf("%s, hung: %v: the health is %+v", then, hung, r.health)
+				}
+			})
+		}
+	}
+}

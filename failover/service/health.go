@@ -209,6 +209,9 @@ const wordsWait = time.Second
 // onProcess takes what the supervisor reports. It runs on the supervisor's own goroutine.
 func (s *Runner) onProcess(e supervise.Event) {
 	log := s.w.Log.With("service", s.Name, "process", e.Process)
+	if (e.Kind == supervise.Exited || e.Kind == supervise.Failed) && s.serving() && s.checkIsFailing() {
+		s.condemned.Store(true) // the failure began before the exit, so a standby may have noticed it first
+	}
 	switch e.Kind {
 	case supervise.GaveUp:
 		if e.Role != s.role() {
@@ -230,8 +233,6 @@ func (s *Runner) onProcess(e supervise.Event) {
 			log = log.With("pid", e.Pid, "code", e.Code, "signal", e.Signal.String())
 		}
 		log.Info("process "+e.Kind.String(), "why", e.Reason)
-	case supervise.PromoteFailed:
-		s.notePromoteFailed(e.Reason)
 	case supervise.Ready, supervise.Started:
 		log.Debug("process "+e.Kind.String(), "pid", e.Pid)
 	}

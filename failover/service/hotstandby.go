@@ -5,21 +5,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/supervise"
 )
-
-// notePromoteFailed records the first failure of a promote command, so that a planned move can be rolled back early.
-func (s *Runner) notePromoteFailed(why string) {
-	s.mu.Lock()
-	first := !s.unpromoted
-	s.unpromoted = true
-	s.mu.Unlock()
-	if first {
-		s.AddStepOf(state.StepPromoteFailed, "promote command failed; retrying", why)
-		s.RecordSteps()
-	}
-}
 
 // WhyStandbyFailed returns why the processes of a hot standby have failed on this node, or "".
 func (s *Runner) WhyStandbyFailed() string {

@@ -158,7 +158,12 @@ func (s *Runner) endTenure(ctx context.Context, o orderClose) {
 	if o.planned && err == nil && s.Spec().Hot() && s.data == nil && s.allRunning() {
 		if e := s.demoteProcesses(ctx, o.epoch); e == nil {
 			s.runHooks(ctx, "after-stop", nil)
-			s.noteUp()
+			if s.allRunning() {
+				s.noteUp()
+			} else { // a process with a promote command is demoted by a restart
+				s.releaseShared()
+				s.startStandby(ctx)
+			}
 			return
 		}
 	}

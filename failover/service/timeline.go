@@ -10,15 +10,14 @@ import (
 
 // timeline is what the log is told of the present tenure: its steps, and when what was there. The runner and the checks write it.
 type timeline struct {
-	zero       cluster.Instant // from which the steps are counted
-	openedAt   cluster.Instant // the gate was opened, or the processes were stopped to be started again
-	rewoundAt  cluster.Instant // a promotion with a rewind ended; far in the future while it runs
-	claimedAt  cluster.Instant // the addresses were taken
-	readyAt    cluster.Instant // the checks succeeded
-	steps      []state.Step    // that the log was not told yet
-	told       state.Decision  // what it was told last, without steps
-	unpromoted bool            // the timeline has StepPromoteFailed
-	pending    bool            // the lease has been granted, but the runner has not begun to start the service
+	zero      cluster.Instant // from which the steps are counted
+	openedAt  cluster.Instant // the gate was opened, or the processes were stopped to be started again
+	rewoundAt cluster.Instant // a promotion with a rewind ended; far in the future while it runs
+	claimedAt cluster.Instant // the addresses were taken
+	readyAt   cluster.Instant // the checks succeeded
+	steps     []state.Step    // that the log was not told yet
+	told      state.Decision  // what it was told last, without steps
+	pending   bool            // the lease has been granted, but the runner has not begun to start the service
 }
 
 // awaitTimeline discards the readiness of the previous tenure. The runner may still be ending that tenure when the next lease is granted.
@@ -38,7 +37,7 @@ func (s *Runner) beginTimeline(o orderOpen) {
 	// The checks of a hot standby may pass before its promote command has succeeded.
 	promotes := slices.ContainsFunc(s.Spec().Processes, func(p cluster.ProcessSpec) bool { return len(p.Promote) > 0 })
 	s.health = healthState{up: s.health.up && s.Spec().Hot() && !promotes}
-	s.checks, s.outage, s.pending, s.unpromoted = nil, outage{}, false, false
+	s.checks, s.outage, s.pending = nil, outage{}, false
 }
 
 // AddStep adds what has happened just now.

@@ -13,20 +13,19 @@ import (
 type EventKind int
 
 const (
-	Started       EventKind = iota + 1 // the program runs
-	Ready                              // it serves, by the rule of its spec (started, notify); with ready = checks the checks say it
-	Exited                             // it ended by itself
-	Restarting                         // it will be started again at RestartAt
-	GaveUp                             // it will not be started again; Then says what the spec wants
-	Stopped                            // it ended because it was told to, and nothing of it is left
-	StopKilled                         // it did not stop in time and was killed
-	Promoted                           // it was told that it is active now
-	Failed                             // its agent reported a failure; Exited follows after the stop action
-	PromoteFailed                      // its promote command has failed, and will be repeated
+	Started    EventKind = iota + 1 // the program runs
+	Ready                           // it serves, by the rule of its spec (started, notify); with ready = checks the checks say it
+	Exited                          // it ended by itself
+	Restarting                      // it will be started again at RestartAt
+	GaveUp                          // it will not be started again; Then says what the spec wants
+	Stopped                         // it ended because it was told to, and nothing of it is left
+	StopKilled                      // it did not stop in time and was killed
+	Promoted                        // it was told that it is active now
+	Failed                          // its agent reported a failure; Exited follows after the stop action
 )
 
 func (k EventKind) String() string {
-	names := [...]string{"", "started", "ready", "exited", "restarting", "failed permanently", "stopped", "killed after the stop timeout", "promoted", "failed", "not promoted yet"}
+	names := [...]string{"", "started", "ready", "exited", "restarting", "failed permanently", "stopped", "killed after the stop timeout", "promoted", "failed"}
 	if k < 1 || int(k) >= len(names) {
 		return fmt.Sprintf("event(%d)", int(k))
 	}

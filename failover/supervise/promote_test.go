@@ -25,9 +25,6 @@ func TestPromoteIsRepeatedOnlyWhileTheStandbyMayBeStarting(t *testing.T) {
 			w := newWorld(t, nil, p)
 			w.start(Standby)
 			err := w.Start(within(t, tier.Hang), Active, 2)
-			if x.want == "" {
-				w.event(PromoteFailed, 1)
-			}
 			if (err == nil) != (x.want == "") || err != nil && !strings.Contains(err.Error(), x.want) {
 				t.Errorf("%s: got %v", x.script, err)
 			}

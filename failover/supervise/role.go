@@ -56,7 +56,6 @@ func (p *proc) runPromote(r *run) {
 			return
 		}
 		p.promoting = append(p.promoting, waiting...)
-		p.emit(Event{Kind: PromoteFailed, At: rt.Now(), Reason: err.Error()})
 		p.retryPromote(r, err)
 	})
 }

@@ -18,8 +18,6 @@ import (
 const (
 	confirmEvery = 50 * time.Millisecond
 	rollbackOf   = "rollback of " // begins the reason of a rollback
-	// promoteFailsFor is how long a promote command may keep failing while there is a state to return to.
-	promoteFailsFor = 5 * time.Second
 	// alarmsWithin is how long the nodes may take to clear their alarms about a service that has recovered.
 	alarmsWithin = 3 * time.Second
 )
@@ -133,7 +131,7 @@ func (m *Mover) awaitAlarms(ctx context.Context, recovered []string) {
 // failed services to recover.
 func (c *Change) awaitServed(ctx context.Context, services []string, p api.Progress, onFailure func(s *api.Service, why string)) error {
 	m, pending := c.m, slices.Clone(services)
-	watches, unpromoted := map[string]*settling{}, map[string]time.Time{}
+	watches := map[string]*settling{}
 	var within time.Duration
 	for _, name := range pending {
 		patience := m.env.Patience(name)
@@ -161,11 +159,6 @@ func (c *Change) awaitServed(ctx context.Context, services []string, p api.Progr
 			return w.served.Holds()
 		}
 		why := c.failoverSince(s)
-		if cause := c.failedPromotion(s); cause != "" {
-			if unpromoted[s.Name] = cmp.Or(unpromoted[s.Name], m.clock.Now()); m.since(unpromoted[s.Name]) >= promoteFailsFor {
-				why = cause
-			}
-		}
 		if why == "" && !settled {
 			return false
 		}
@@ -195,28 +188,10 @@ func (c *Change) awaitServed(ctx context.Context, services []string, p api.Progr
 			told = true
 		}
 		if m.clock.Sleep(ctx, confirmEvery) != nil {
-			return api.Errorf(api.CodeTimeout, "%s has not been confirmed healthy yet; see hanode status", commit.ServiceList(pending))
+			return api.Errorf(api.CodeTimeout, "the health of %s has not been confirmed yet; see hanode status", commit.ServiceList(pending))
 		}
 	}
 	return nil
-}
-
-// failedPromotion describes a promote command that has failed and is being repeated, or returns "".
-func (c *Change) failedPromotion(s *api.Service) (why string) {
-	st := c.m.state()
-	v := st.ServiceByName(s.Name)
-	if _, served := c.Before[s.Name]; !served || v == nil || v.LastMove <= c.Decision || st.Decision(v.LastMove) == nil {
-		return ""
-	}
-	for _, step := range st.Decision(v.LastMove).Steps {
-		switch step.Kind {
-		case state.StepNotified:
-			why = ""
-		case state.StepPromoteFailed:
-			why = fmt.Sprintf("%s was not healthy on %s: %s", s.Name, step.Who, step.Detail)
-		}
-	}
-	return why
 }
 
 func summary(e *api.Error) string { return strings.TrimSuffix(e.What+": "+e.Why, ": ") }

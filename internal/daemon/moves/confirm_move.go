@@ -22,7 +22,7 @@ func (c *Change) undoMove(ctx context.Context, service string) (_ string, err er
 	r := api.MoveRequest{Order: api.Order{Who: c.Who, Reason: rollbackOf + "the " + c.String(), SkipVerify: true},
 		Service: service, To: c.Before[service].Active}
 	failed := m.env.Snapshot().Tenant(r.Service)
-	if m.policyStop(r.Service) != "" {
+	if m.policyStop(r.Service) != "" && !c.yieldsToOperator() {
 		if err := m.startElsewhere(ctx, r, failed.Name()); err != nil {
 			return "", err
 		}
@@ -34,6 +34,8 @@ func (c *Change) undoMove(ctx context.Context, service string) (_ string, err er
 			return r.Service + " is back on " + r.To, nil
 		case t.Holder != nil && t.Name() != failed.Name(): // a later move takes precedence
 			return r.Service + " has moved to " + t.Name(), nil
+		case c.yieldsToOperator():
+			return "", api.Refusal("rollback refused", "an operator has paused "+service+", or has run another command since the failback", "")
 		case err != nil && (m.since(began) > moveBackWithin || now.Err() != nil || ctx.Err() != nil):
 			return "", err
 		}
@@ -41,6 +43,12 @@ func (c *Change) undoMove(ctx context.Context, service string) (_ string, err er
 			return r.Service + " is back on " + r.To, nil
 		}
 	}
+}
+
+// yieldsToOperator reports whether the change is an automatic failback whose service an operator has taken charge of.
+func (c *Change) yieldsToOperator() bool {
+	s := c.m.state().ServiceByName(c.Service)
+	return c.Who == byPolicy && (s == nil || s.PausedUntil > c.m.clock.Now().UnixMilli() || c.isSuperseded())
 }
 
 // startElsewhere starts a service that on_failure has stopped, and briefly keeps it off the node where it failed.

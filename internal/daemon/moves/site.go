@@ -381,7 +381,7 @@ func (m *SiteMove) callHeir(ctx context.Context, kind string, request any) (*api
 				"If the service stays down, hanode status shows the command that starts it", m.s.Peer)}
 	}
 	if remote.Err != nil {
-		m.failedThere = true
+		m.failedThere = remote.Err.Code == api.CodeFailed // after a timeout, they may still be starting
 		return nil, remote.Err
 	}
 	return remote.Out, nil

@@ -366,3 +366,28 @@ func TestOnlyTheOtherSiteOfAServiceCanReleaseIt(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAFailedServiceRollsASiteSwitchoverBack(t *testing.T) {
+	for _, there := range []string{api.StateStarting, api.StateFailed} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newTwoSites(t, new(faults), true, "db")
+			w.lyon.env.after.State = there
+			m, err := w.prepare(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			m.sites = patientCaller{w.paris}
+			if _, err = m.Run(t.Context(), 0); err == nil || m.failedThere != (there == api.StateFailed) {
+				t.Errorf("%s: rolls back: %v, error: %v", there, m.failedThere, err)
+			}
+		})
+	}
+}
+
+// patientCaller receives the reply of a site whose own wait has expired.
+type patientCaller struct{ *fakeSite }
+
+func (s patientCaller) Call(ctx context.Context, _, _, _ string, request, reply any) (err error) {
+	*reply.(*RemoteOutcome), err = s.lyon.mover.Take(ctx, s.name, *request.(*Released))
+	return err
+}

@@ -193,6 +193,9 @@ func (m *SiteMover) allStarted(ctx context.Context, taken []*state.Decision, zer
 
 func (m *SiteMover) started(ctx context.Context, d *state.Decision, w *settling, zero time.Time) (*api.Outcome, error) {
 	now, err := m.settle(ctx, d.Service, w, nil)
+	if err != nil && !errors.As(err, new(*api.Error)) { // CodeFailed would make the other site roll the move back
+		err = &api.Error{Code: api.CodeTimeout, What: err.Error(), Why: d.Service + " may still be starting at " + d.To, Do: seeStatus}
+	}
 	if err != nil {
 		return nil, err
 	}

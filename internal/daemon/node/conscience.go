@@ -159,7 +159,11 @@ func (n *Node) giveAway(ctx context.Context, no cluster.ServiceNo, epoch uint64,
 	to := member.Ask(n.m, func(c *decide.Core) standby {
 		view := c.View(n.m.Now(), time.Now().UnixMilli())
 		look, ok := c.Look(view, no)
-		if !ok || look.Facts.Spec == nil || look.Facts.Paused || look.Facts.Lock.Held || look.Facts.Spec.Failover == "manual" || look.Moving || look.Outlook.Fate != plan.FateFailover && !look.Outlook.Spent {
+		if !ok || look.Facts.Spec == nil || look.Facts.Paused || look.Facts.Lock.Held || look.Facts.Spec.Failover == "manual" || view.NeedsApproval(look.Facts) || look.Moving {
+			return standby{}
+		}
+		// A switchover checks its own target, so a doubt about the failover is no reason to stay.
+		if o := look.Outlook; o.Fate != plan.FateFailover && o.Fate != plan.FateUnknown && !o.Spent {
 			return standby{}
 		}
 		return standby{look.Outlook.Standby, c.State().MemberName(look.Outlook.Standby)}

@@ -25,6 +25,9 @@ func (b *Backend) QualifyError(ctx context.Context, err error) error {
 
 // refuses is false if the dry run has no answer in time. Its caller has no name, so a denial says nothing either.
 func (b *Backend) refuses(ctx context.Context, c api.Command) bool {
+	if c.Op == api.OpRecover.Operation { // its dry run reads the whole Raft log, and the disk may be why the quorum is lost
+		return !b.upkeep.MayRecover()
+	}
 	_, err := c.DryRun().Run(ctx, b)
 	if err == nil {
 		return false

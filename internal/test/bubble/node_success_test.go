@@ -4,6 +4,7 @@ import (
 	"context"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -236,16 +237,109 @@ func TestAFailedHotStandbyRaisesAnAlarmAndRecovers(t *testing.T) {
 	})
 }
 
-func TestAFailingPromoteCommandIsRolledBackBeforeTheStartTimeout(t *testing.T) {
+// The old node has restarted its program, so an early rollback would discard the only copy of the state.
+func TestAPromoteCommandMayFailUntilTheStartTimeout(t *testing.T) {
+	for _, failsFor := range []time.Duration{8 * time.Second, time.Hour} {
+		bubble.Run(t, func(w *bubble.World) {
+			a := w.Site("paris", "a", "b", "w")[0]
+			a.Apply(strings.Replace(checkedDB(pageCheck+"on_failure { restarts = 0 }"), `"4s"`, "\"12s\"\nstandby = \"hot\"\npromote = [\"/bin/true\", \"promote\"]", 1))
+			awaitProtected(w, a)
+			began := time.Now()
+			failWhen(w, "promote", func(c bubble.Call) bool { return c.Node == "b" && time.Since(began) < failsFor })
+			_, err := bubble.Try(a, api.OpSwitchover, api.MoveRequest{Service: "db"})
+			if failsFor == time.Hour {
+				wantFailure(w, err, "404")
+				awaitActive(w, "a")
+			} else if err != nil || !servesOn(a, "b") {
+				w.Errorf("%v: %+v", err, a.Service("db"))
+			}
+		})
+	}
+}
+
+func TestTheRollbackOfAnAutomaticFailbackYieldsToAnOperator(t *testing.T) {
+	for _, action := range []string{"pause", api.ActionClear} {
+		t.Run(action, func(t *testing.T) {
+			bubble.Run(t, func(w *bubble.World) {
+				a, b := startCheckedDB(w, pageCheck+manyRestarts+"failback = \"automatic\"\nfailback_after = \"1s\"")
+				bubble.Do(a, api.OpDrain, api.MemberRequest{Name: "a"})
+				failWhen(w, "page", func(c bubble.Call) bool { return c.Node == "a" })
+				bubble.Do(a, api.OpUndrain, api.MemberRequest{Name: "a"})
+				w.Until("db fails back", func() bool { return w.RunsOn("db") == "a" })
+				if action == "pause" {
+					bubble.Do(a, api.OpPause, api.PauseRequest{Service: "db"})
+				} else {
+					bubble.Do(a, api.OpService, api.ServiceRequest{Service: "db", Action: action})
+				}
+				time.Sleep(14 * time.Second)
+				if s := b.Service("db"); s.Epoch != 3 {
+					w.Errorf("%+v", s)
+				}
+			})
+		})
+	}
+}
+
+func TestAnUnreachableNodeWithAPausedServiceCanBeDrained(t *testing.T) {
 	bubble.Run(t, func(w *bubble.World) {
-		all := w.Site("paris", "a", "b", "w")
-		all[0].Apply(strings.Replace(checkedDB(pageCheck), `"4s"`, "\"10m\"\nstandby = \"hot\"\npromote = [\"/bin/true\", \"promote\"]", 1))
-		awaitProtected(w, all[0])
-		failWhen(w, "promote", func(c bubble.Call) bool { return c.Node == "b" })
-		began := time.Now()
-		_, err := bubble.Try(all[0], api.OpSwitchover, api.MoveRequest{Service: "db"})
-		if wantFailure(w, err, "was rolled back", "404"); time.Since(began) > 10*time.Second {
-			w.Errorf("it took %s", time.Since(began))
+		a, b := startCheckedDB(w, "")
+		bubble.Do(a, api.OpPause, api.PauseRequest{Service: "db"})
+		w.Kill(a)
+		time.Sleep(5 * time.Second)
+		bubble.Do(b, api.OpDrain, api.MemberRequest{Name: "a"})
+		bubble.Do(b, api.OpResume, api.PauseRequest{Service: "db"})
+		awaitActive(w, "b")
+	})
+}
+
+func TestAStallingNodeHandsOverAlthoughItsForecastIsUnknown(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		all := w.Site("paris", "a", "b", "c")
+		a := all[0]
+		a.Apply(strings.Replace(checkedDB(""), `["a", "b"]`, `["a", "b", "c"]`, 1))
+		awaitProtected(w, a)
+		w.Partition(all[:1], all[2:])
+		w.Until("the forecast is unknown", func() bool { return a.Service("db").Outlook == api.OutlookUnknown })
+		a.MissTimer(60)
+		awaitActive(w, "b")
+	})
+}
+
+func TestAProgramWithAPromoteCommandIsAStandbyAgainAfterASwitchover(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a := w.Site("paris", "a", "b", "w")[0]
+		a.Apply(strings.Replace(checkedDB(""), `"4s"`, "\"4s\"\nstandby = \"hot\"\npromote = [\"/bin/true\", \"promote\"]", 1))
+		var promotions atomic.Int32
+		failWhen(w, "promote", func(bubble.Call) bool { promotions.Add(1); return false })
+		awaitProtected(w, a)
+		promotions.Store(0)
+		for range 2 {
+			bubble.Do(a, api.OpSwitchover, api.MoveRequest{Service: "db"})
+			awaitProtected(w, a)
 		}
+		if n := promotions.Load(); n != 2 {
+			w.Errorf("%d of 2 switchovers found a running standby", n)
+		}
+	})
+}
+
+func TestPausingAReplicationCheckWarnsOfDataLoss(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		nodes, _ := startSelfReplicating(w)
+		if out := bubble.Do(nodes[0], api.OpCheck, api.CheckRequest{Service: "db", Check: "replica", Action: "pause"}); !strings.Contains(out.Text, "can lose writes") {
+			w.Error(out.Text)
+		}
+	})
+}
+
+func TestADrainFailsIfAnotherOperatorUndrainsTheNode(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b := startCheckedDB(w, "hook \"h\" {\nat = \"before-stop\"\nexec = [\"/bin/true\", \"slow\"]\n}\n")
+		failWhen(w, "slow", func(bubble.Call) bool { time.Sleep(2 * time.Second); return false })
+		time.AfterFunc(time.Second, func() { bubble.Try(a, api.OpUndrain, api.MemberRequest{Name: "a"}) })
+		_, err := bubble.Try(b, api.OpDrain, api.MemberRequest{Name: "a"})
+		wantFailure(w, err, "has undrained a")
+		time.Sleep(3 * time.Second)
+		failWhen(w, "slow", func(bubble.Call) bool { return false })
 	})
 }

@@ -148,12 +148,14 @@ func (s *supervisor) Start(ctx context.Context, role string, epoch cluster.Epoch
 		return err
 	}
 	for _, p := range s.Specs {
-		for promoted && len(p.Promote) > 0 && ctx.Err() == nil {
+		for began := time.Now(); promoted && len(p.Promote) > 0 && ctx.Err() == nil; {
 			res, _ := w.runProgram(ctx, launch.Program{Argv: p.Promote})
 			if res.Code == 0 {
 				break
 			}
-			s.Events(supervise.Event{Kind: supervise.PromoteFailed, Role: role, Reason: string(res.Output)})
+			if time.Since(began) >= p.StartTimeout {
+				return errors.New("promote: " + string(res.Output))
+			}
 			time.Sleep(StartTime)
 		}
 		s.Output(p.Name, []byte(strings.Join(p.Start, " ")+" started as "+role))
@@ -187,7 +189,9 @@ func (s *supervisor) Thaw() error                      { return nil }
 
 func (s *supervisor) Demote(context.Context, cluster.Epoch) error {
 	return s.change(func() {
-		if s.role != "" {
+		if slices.ContainsFunc(s.Specs, func(p cluster.ProcessSpec) bool { return len(p.Promote) > 0 }) {
+			s.role = "" // the real supervisor stops such a process
+		} else if s.role != "" {
 			s.role = supervise.Standby
 		}
 	})

@@ -1,6 +1,7 @@
 package members
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,9 +72,10 @@ func (b *Handlers) Drain(ctx context.Context, r api.MemberRequest, p api.Progres
 	for _, l := range leaving {
 		within = max(within, b.Reporter.Patience(l.service))
 	}
+	var canceled error
 	vacated := func(st *api.Status) (bool, string) {
 		m := st.Member(r.Name)
-		if m == nil || m.State == api.MemberSilent || m.State == api.MemberDrained {
+		if canceled = b.undrainedSince(out.Decision, r.Name); canceled != nil || m == nil || m.State == api.MemberSilent || m.State == api.MemberDrained {
 			return true, ""
 		}
 		var left []string
@@ -85,7 +87,8 @@ func (b *Handlers) Drain(ctx context.Context, r api.MemberRequest, p api.Progres
 		return false, drainProgress(r.Name, left, len(leaving))
 	}
 	if r.AllowDown {
-		return out, commit.NotYet(b.Reporter.Until(ctx, within, p, vacated), out.Decision)
+		err = b.Reporter.Until(ctx, within, p, vacated)
+		return out, cmp.Or(canceled, commit.NotYet(err, out.Decision))
 	}
 	// The rollback of a service that has failed must not wait for the others to leave.
 	done := false
@@ -106,7 +109,18 @@ func (b *Handlers) Drain(ctx context.Context, r api.MemberRequest, p api.Progres
 		}
 	}
 	out.Text = moves.WithNotes(out.Text, notes...)
-	return out, commit.NotYet(err, out.Decision)
+	return out, cmp.Or(canceled, commit.NotYet(err, out.Decision))
+}
+
+// undrainedSince returns an error if another command has ended the drain that a decision records.
+func (b *Handlers) undrainedSince(decision, node string) error {
+	st := b.Cluster.Snapshot().State()
+	applied := slices.ContainsFunc(st.Decisions, func(d state.Decision) bool { return api.DecisionID(d.ID) == decision })
+	if m := st.MemberByName(node); !applied || m == nil || m.Drained {
+		return nil
+	}
+	return &api.Error{Code: api.CodeFailed, What: "drain of " + node + " was canceled", Why: "another command has undrained " + node,
+		Do: "see hanode status for where the services run now"}
 }
 
 // drainProgress says how far a drain is. total services were active on the node when it began.
@@ -202,7 +216,7 @@ func (b *Handlers) leavingNow(name string) ([]leaver, error) {
 		}
 		one := leaver{service: s.Name}
 		switch to, refusal := view.Switchover(look.Facts, ""); {
-		case refusal == nil && to != nil && look.Facts.Paused:
+		case refusal == nil && to != nil && look.Facts.Paused && (m.No == c.Self() || c.Alive(m.No)):
 			return nil, api.Refusal("cannot move the services off "+name, s.Name+" is paused, so it would stay there", "").
 				Offer("first", api.OpResume.Command(api.PauseRequest{Service: s.Name}))
 		case refusal == nil && to != nil:

@@ -10,6 +10,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/agent"
+	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/daemon/commit"
@@ -123,6 +124,11 @@ func (b *Handlers) Check(ctx context.Context, r api.CheckRequest, p api.Progress
 		kind, step = "check-pause", fmt.Sprintf("pause check %s for %v", name, d)
 		sentence = fmt.Sprintf("check %s was paused for %v by %s; it does not run and cannot fail during that time", name, d, r.Who)
 		text = fmt.Sprintf("check %s is paused until %s, and then resumes automatically", name, until.UTC().Format(time.RFC3339))
+		if s := b.Cluster.Snapshot().State().Compiled().Service(r.Service); plan.KeepsOwnState(s) && plan.TestsStandby(&k, s.VIPs) {
+			warning := ". Until the check resumes, a standby with outdated data counts as ready, so a failover can lose writes. " +
+				"To prevent an automatic failover, run hanode pause " + r.Service
+			step, text = step+warning, text+warning
+		}
 	case api.CheckResume:
 	default:
 		return nil, api.Errorf(api.CodeUsage, "check %s: unknown action %q; choose run, pause or resume", name, r.Action)

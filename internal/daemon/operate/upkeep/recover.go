@@ -121,6 +121,18 @@ func (b *Handlers) Recover(ctx context.Context, r api.RecoverRequest, _ api.Prog
 	return out, nil
 }
 
+// MayRecover predicts whether Recover would accept a request, without reading the disk.
+func (b *Handlers) MayRecover() bool {
+	c := b.Cluster.Snapshot()
+	if c.Err() != nil || admit.Recover(c) != nil {
+		return false
+	}
+	if !c.Joined() && slices.ContainsFunc(b.Mesh.Links(), func(l link.LinkState) bool { return l.Up }) {
+		return false
+	}
+	return !slices.ContainsFunc(c.State().Members, func(m state.Member) bool { return !m.Removed && m.No != c.Self() && c.Alive(m.No) })
+}
+
 // relinkNotes tell the operator to restore each link, because another site does not know the new cluster.
 func relinkNotes(st *state.State) (notes []string) {
 	for _, g := range st.Guests {

@@ -1,6 +1,7 @@
 package upkeep
 
 import (
+	"strconv"
 	"testing"
 	"time"
 
@@ -63,4 +64,21 @@ func TestRecoverForksOnlyAClusterWhoseOtherMembersAreOff(t *testing.T) {
 	when("disk full", func(r *rig) {
 		r.h.RequestRecovery = func([]string, string, string) (string, error) { return "", errInjected }
 	}, "error(failed) cannot write the recovery request", noEffect)
+}
+
+func TestTheOfferOfRecoverDoesNotNeedTheDisk(t *testing.T) {
+	when := daemontest.Cases(t, func(t *testing.T) *rig {
+		r := newRig(t)
+		noQuorum(r)
+		time.Sleep(time.Hour)
+		r.h.Member = nil
+		return r
+	}, func(r *rig) string { return strconv.FormatBool(r.h.MayRecover()) })
+	when("alone", nil, "true")
+	when("quorum", func(r *rig) { r.Up("w") }, "false")
+	when("too early", func(r *rig) { r.h.Cluster = justIsolated{r.Cluster} }, "false")
+	when("restarted with a link to b", func(r *rig) {
+		r.Edit(func(st *state.State) { st.Group.Admitted[1].Inc = 0 })
+		r.links = []link.LinkState{{Peer: cluster.NodeID{2}, Up: true}}
+	}, "false")
 }
