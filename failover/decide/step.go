@@ -19,6 +19,8 @@ type peer struct {
 	beat  *Beat
 	at    cluster.Instant // when that beat came
 	said  map[cluster.ServiceNo]Report
+
+	transfers transferAttempts
 }
 
 // Step takes one event and answers what is to be done. now is CLOCK_BOOTTIME, wall the wall clock in ms, for people only.
@@ -190,6 +192,7 @@ func (c *Core) tick() {
 		c.beat()
 	}
 	c.kick()
+	c.confirmTransfer()
 	if c.leads {
 		c.lead()
 	}

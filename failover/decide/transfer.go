@@ -2,6 +2,7 @@ package decide
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -40,7 +41,7 @@ func (c *Core) standAside(view *plan.View) {
 }
 
 // goBetween returns a voter that reaches both this leader and an active node, or nil. A witness is preferred. A node must reach all active
-// nodes, or it would pass the leadership on in turn.
+// nodes, or it would pass the leadership on in turn. A witness must reach those that this leader reaches, or two witnesses could alternate.
 func (c *Core) goBetween(active cluster.MemberNo) (node *state.Member) {
 	var all cluster.MemberSet
 	for i := range c.st.Services {
@@ -51,7 +52,7 @@ func (c *Core) goBetween(active cluster.MemberNo) (node *state.Member) {
 	for _, n := range c.st.Group.Voters().List() {
 		switch m := c.st.Member(n); {
 		case m == nil || n == c.self || n == active || !c.Alive(n) || !c.hears(n).Has(active) || c.deaf(n):
-		case m.Role == cluster.RoleWitness:
+		case m.Role == cluster.RoleWitness && all&c.hears(c.self)&^c.hears(n) == 0:
 			return m
 		case node == nil && all&^c.hears(n) == 0:
 			node = m
@@ -81,14 +82,43 @@ func (c *Core) reachAllNodes(view *plan.View) {
 	if c.indirectSince == 0 {
 		c.indirectSince = c.now
 	}
-	if c.now.Sub(c.indirectSince) < indirectFor {
+	// The log refuses commands during a transfer, so a Grant goes first unless it is stuck.
+	granting := func(v *service) bool { return v.move != nil && c.now.Sub(v.move.zero) < c.timing.TTL+indirectFor }
+	if c.now.Sub(c.indirectSince) < indirectFor || slices.ContainsFunc(c.svcs, granting) {
 		return
 	}
 	for _, n := range c.st.Group.Voters().Without(c.self).List() {
-		if c.Alive(n) && !c.deaf(n) && !c.leaving(n) && running&^c.hears(n) == 0 {
-			c.indirectSince = 0
+		if t := &c.peers[n].transfers; t.due(c.now) && c.connectsAll(n, running) {
+			c.indirectSince, t.last, t.count = 0, c.now, t.count+1
 			c.do(Transfer{To: n, Why: fmt.Sprintf("%s can reach %s but not the current leader", c.names(indirect), c.st.MemberName(n))})
 			return
 		}
+	}
+}
+
+// connectsAll reports whether a voter could lead all these nodes. Links count in both directions where heartbeats show both.
+func (c *Core) connectsAll(voter cluster.MemberNo, nodes cluster.MemberSet) bool {
+	losesLeader := func(n cluster.MemberNo) bool { return c.Alive(n) && c.hears(n).Has(c.self) && !c.hears(n).Has(voter) }
+	return c.Alive(voter) && !c.deaf(voter) && !c.leaving(voter) && nodes.With(c.self)&^c.hears(voter) == 0 && !slices.ContainsFunc(nodes.List(), losesLeader)
+}
+
+// transferPause is the first backoff after a transfer. A target that leads after this time has succeeded.
+const transferPause = 10 * time.Second
+
+// transferAttempts is the backoff of reachAllNodes for one voter. Heartbeats reveal neither a failed Raft disk nor blocked TCP.
+// The backoff outlasts the leadership, because a target that loses its election still deposes the leader.
+type transferAttempts struct {
+	last  cluster.Instant
+	count int
+}
+
+func (t *transferAttempts) due(now cluster.Instant) bool {
+	return t.count == 0 || now.Sub(t.last) >= transferPause<<min(t.count-1, 4)
+}
+
+// confirmTransfer resets the backoff of a voter that has kept the leadership.
+func (c *Core) confirmTransfer() {
+	if t := &c.peers[c.leader].transfers; c.now.Sub(t.last) >= transferPause {
+		t.count = 0
 	}
 }

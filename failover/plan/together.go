@@ -61,14 +61,24 @@ func (v *View) together(s *Service, m *Member) string {
 	return v.full(s, m)
 }
 
-// strandsDependent reports whether a service that requires s can run on this node, but could not follow s to another one.
+// strandsDependent reports whether a service that requires s, directly or not, can run on this node but could not follow s to another one.
 func (v *View) strandsDependent(s *Service, to *Member) bool {
-	return slices.ContainsFunc(v.Others, func(n Neighbour) bool {
-		mayRun := func(m *Member) bool {
-			return n.Facts.Lock.MayHold(v.Group, lock.Holder{Node: m.No, Inc: m.Inc}) == lock.Accepted && !n.Facts.Avoids.Has(m.No) && v.able(n.Facts, m)
+	mayRun := func(f *Service, m *Member) bool {
+		return f.Lock.MayHold(v.Group, lock.Holder{Node: m.No, Inc: m.Inc}) == lock.Accepted && !f.Avoids.Has(m.No) && v.able(f, m)
+	}
+	moving := []string{s.Name}
+	for i := 0; i < len(moving); i++ {
+		for _, n := range v.Others {
+			switch {
+			case n.Facts == nil || n.Stopped || !slices.Contains(n.Spec.Requires, moving[i]) || !mayRun(n.Facts, v.Member(v.Self)):
+			case !mayRun(n.Facts, to):
+				return true
+			case !slices.Contains(moving, n.Name):
+				moving = append(moving, n.Name)
+			}
 		}
-		return n.Facts != nil && !n.Stopped && slices.Contains(n.Spec.Requires, s.Name) && mayRun(v.Member(v.Self)) && !mayRun(to)
-	})
+	}
+	return false
 }
 
 // waitsForAnother reports whether the service is down, and may start when a service that it depends on moves.

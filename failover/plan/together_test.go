@@ -122,3 +122,19 @@ func TestAnActiveGivesWay(t *testing.T) {
 		})
 	}
 }
+
+func TestAFailbackStrandsNoIndirectDependent(t *testing.T) {
+	for _, follows := range []bool{true, false} {
+		v, s := scene(a)
+		s.Spec.Nodes, s.Spec.Failback, s.Spec.FailbackAfter = []string{"b", "a"}, "automatic", 0
+		for _, pair := range [][2]string{{"proxy", "cache"}, {"cache", "web"}} {
+			_, f := scene(a)
+			f.Spec.Requires = pair[1:]
+			v.Others = append(v.Others, Neighbour{Name: pair[0], Spec: f.Spec, Facts: f, Active: a})
+		}
+		v.Others[0].Facts.Reports[b] = Report{Unhealthy: !follows}
+		if to, _, _ := v.Leave(s, Active{}); (to != nil) != follows {
+			t.Errorf("proxy can follow: %v; web fails back to %+v", follows, to)
+		}
+	}
+}
