@@ -22,7 +22,7 @@ func switchoverCmd(e *env) *cobra.Command {
 all of them, and then the target is promoted. If the target is out of sync, unreachable or
 unhealthy, the command is refused (exit status 3) and prints a remedy. An error before the new epoch
 is granted rolls the switchover back. If the service fails on the target, it is moved back and the
-command fails.
+command fails. A program that replicates its own data loses what its standby has not received.
 
 A service with data cannot fail over until a standby is in sync with the target. To wait for that,
 run hanode wait SERVICE --for protected.

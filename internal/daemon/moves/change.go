@@ -87,6 +87,7 @@ func (m *Mover) Begin(ctx context.Context, o api.Order, c Change) *Change {
 		}
 		c.Before[s.Name] = previous{s.Active, s.Standby, s.ServedBy, s.Epoch}
 	}
+	c.addDependents(st)
 	c.save()
 	return &c
 }

@@ -36,7 +36,18 @@ func (c *Change) Confirm(ctx context.Context, p api.Progress) (notes []string, _
 	if err := c.confirm(context.WithoutCancel(ctx), p); err != nil {
 		return nil, err
 	}
-	return append(c.m.PausedChecks(c.services...), c.awaitOthers(ctx)...), nil
+	return append(c.caveats(), c.awaitOthers(ctx)...), nil
+}
+
+// caveats lists what the success of a change does not prove.
+func (c *Change) caveats() []string {
+	notes := c.m.PausedChecks(c.services...)
+	for _, name := range c.services {
+		if c.Kind != KindApply && claim.ReplicatesItself(c.m.state().Compiled().Service(name)) {
+			notes = append(notes, name+" replicates its own data, so hanode cannot confirm that its last writes reached the new node")
+		}
+	}
+	return notes
 }
 
 // selectServices finds the services that were serving clients, and that the change has affected.
@@ -60,6 +71,11 @@ func (c *Change) selectServices() {
 			})
 		}
 		if affected {
+			c.services = append(c.services, s.Name)
+		}
+	}
+	for _, s := range st.Services {
+		if _, served := c.Before[s.Name]; served && !slices.Contains(c.services, s.Name) && slices.Contains(c.services, c.leader(s.Name)) {
 			c.services = append(c.services, s.Name)
 		}
 	}
@@ -173,12 +189,12 @@ func (c *Change) awaitServed(ctx context.Context, services []string, p api.Progr
 		if c.spec != nil {
 			c.askNodes(ctx, st, pending)
 		}
-		before := len(pending)
-		pending = slices.DeleteFunc(pending, func(name string) bool { return resolved(st.Service(name)) })
+		before := slices.Clone(pending)
+		pending = slices.DeleteFunc(pending, func(name string) bool { return !c.hasYetToFollow(st, name, before) && resolved(st.Service(name)) })
 		switch waited := m.since(advanced); {
 		case len(pending) == 0:
 			return nil
-		case len(pending) < before: // the members of a group start one after the other
+		case len(pending) < len(before): // the members of a group start one after the other
 			advanced, told = m.clock.Now(), false
 		case waited > within:
 			return &api.Error{Code: api.CodeTimeout, What: fmt.Sprintf("the %s is in effect, but was not confirmed within %s", c, within),

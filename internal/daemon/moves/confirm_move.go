@@ -9,6 +9,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/commit"
 )
@@ -16,9 +17,17 @@ import (
 // moveBackWithin is how long a rollback waits for the previous node to be in sync and ready.
 const moveBackWithin = 30 * time.Second
 
-// undoMove is an ordinary switchover, so it cannot lose data. An automatic failover may get there first.
+// undoMove is an ordinary switchover, so it loses no data that hanode replicates. An automatic failover may get there first.
 func (c *Change) undoMove(ctx context.Context, service string) (_ string, err error) {
 	m := c.m
+	if first := c.leader(service); first != service {
+		was, now := c.Before[first].Active, m.env.Snapshot().Tenant(first)
+		if plan.KeepsOwnState(m.state().Compiled().Service(first)) && now.Name() != was {
+			return "", api.Refusal("rollback refused", service+" requires "+first+", which replicates its own data",
+				fmt.Sprintf("when %s has that data, run hanode switchover %s --to %[1]s", was, first))
+		}
+		service = first
+	}
 	r := api.MoveRequest{Order: api.Order{Who: c.Who, Reason: rollbackOf + "the " + c.String(), SkipVerify: true},
 		Service: service, To: c.Before[service].Active}
 	failed := m.env.Snapshot().Tenant(r.Service)
@@ -35,7 +44,7 @@ func (c *Change) undoMove(ctx context.Context, service string) (_ string, err er
 		case t.Holder != nil && t.Name() != failed.Name(): // a later move takes precedence
 			return r.Service + " has moved to " + t.Name(), nil
 		case c.yieldsToOperator():
-			return "", api.Refusal("rollback refused", "an operator has paused "+service+", or has run another command since the failback", "")
+			return "", api.Refusal("rollback refused", service+" is paused or held, or an operator has run another command since the failback", "")
 		case err != nil && (m.since(began) > moveBackWithin || now.Err() != nil || ctx.Err() != nil):
 			return "", err
 		}
@@ -47,8 +56,7 @@ func (c *Change) undoMove(ctx context.Context, service string) (_ string, err er
 
 // yieldsToOperator reports whether the change is an automatic failback whose service an operator has taken charge of.
 func (c *Change) yieldsToOperator() bool {
-	s := c.m.state().ServiceByName(c.Service)
-	return c.Who == byPolicy && (s == nil || s.PausedUntil > c.m.clock.Now().UnixMilli() || c.isSuperseded())
+	return c.Who == byPolicy && (c.m.isPinned(c.Service) || c.isSuperseded())
 }
 
 // startElsewhere starts a service that on_failure has stopped, and briefly keeps it off the node where it failed.
@@ -108,7 +116,7 @@ func (m *Mover) ConfirmMoves(ctx context.Context, kind string, r api.MoveRequest
 			}
 		}
 	}
-	out.Text = WithNotes(out.Text, m.PausedChecks(c.services...)...)
+	out.Text = WithNotes(out.Text, c.caveats()...)
 	return out, nil
 }
 

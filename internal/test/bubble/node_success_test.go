@@ -314,7 +314,9 @@ func TestAProgramWithAPromoteCommandIsAStandbyAgainAfterASwitchover(t *testing.T
 		awaitProtected(w, a)
 		promotions.Store(0)
 		for range 2 {
-			bubble.Do(a, api.OpSwitchover, api.MoveRequest{Service: "db"})
+			if out := bubble.Do(a, api.OpSwitchover, api.MoveRequest{Service: "db"}); !strings.Contains(out.Text, "replicates its own data") {
+				w.Error(out.Text)
+			}
 			awaitProtected(w, a)
 		}
 		if n := promotions.Load(); n != 2 {
@@ -342,4 +344,44 @@ func TestADrainFailsIfAnotherOperatorUndrainsTheNode(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		failWhen(w, "slow", func(bubble.Call) bool { return false })
 	})
+}
+
+func TestAMoveIsConfirmedByTheServicesThatFollowIt(t *testing.T) {
+	for _, kind := range []string{"healthy", "healthy drain", "paused", "switchover", "drain", "db fails"} {
+		t.Run(kind, func(t *testing.T) {
+			bubble.Run(t, func(w *bubble.World) {
+				a, b := startCheckedDB(w, "")
+				a.Apply(checkedDB("") + "\nservice \"app\" {\nnodes = [\"a\", \"b\"]\nrequires = [\"db\"]\nprocess \"p\" { start = [\"/bin/true\"] }\n}\n")
+				time.Sleep(2 * time.Second)
+				db, want := api.MoveRequest{Service: "db"}, "aa"
+				switch kind {
+				case "healthy":
+					bubble.Do(a, api.OpSwitchover, db)
+					want = "bb"
+				case "healthy drain":
+					bubble.Do(a, api.OpDrain, api.MemberRequest{Name: "a"})
+					want = "bb"
+				case "paused":
+					bubble.Do(a, api.OpPause, api.PauseRequest{Service: "app"})
+					bubble.Do(a, api.OpSwitchover, db)
+					want = "ba"
+				case "switchover":
+					b.Break("app")
+					_, err := bubble.Try(a, api.OpSwitchover, db)
+					wantFailure(w, err, "was rolled back", "app was not healthy")
+				case "drain":
+					b.Break("app")
+					_, err := bubble.Try(a, api.OpDrain, api.MemberRequest{Name: "a"})
+					wantFailure(w, err, "was rolled back", "app was not healthy")
+				case "db fails":
+					b.Break("db")
+					_, err := bubble.Try(a, api.OpSwitchover, db)
+					wantFailure(w, err, "exit status 1")
+				}
+				if got := w.RunsOn("db") + w.RunsOn("app"); got != want {
+					w.Errorf("db and app run on %q, want %q", got, want)
+				}
+			})
+		})
+	}
 }

@@ -205,8 +205,7 @@ func (b *Handlers) leavingNow(name string) ([]leaver, error) {
 	}
 	view := c.View()
 	view.Self = m.No
-	for i := range c.State().Services {
-		s := &c.State().Services[i]
+	for _, s := range requiredFirst(c.State()) {
 		if s.Lock.Holder.Node != m.No || s.Stopped {
 			continue
 		}
@@ -222,6 +221,9 @@ func (b *Handlers) leavingNow(name string) ([]leaver, error) {
 		case refusal == nil && to != nil:
 			one.to = to.Name
 			view.Expect(s.Name, to.No)
+			if i := slices.IndexFunc(view.Others, func(n plan.Neighbour) bool { return n.Name == s.Name }); i >= 0 {
+				view.Others[i].Active = to.No // the services that require it follow when it has arrived
+			}
 		case refusal != nil && refusal.Soon:
 			soon = refusal
 		}
@@ -231,4 +233,25 @@ func (b *Handlers) leavingNow(name string) ([]leaver, error) {
 		return out, soon
 	}
 	return out, nil
+}
+
+// requiredFirst lists each service after those that it requires.
+func requiredFirst(st *state.State) (ordered []*state.Service) {
+	seen := map[string]bool{}
+	var add func(name string)
+	add = func(name string) {
+		s, spec := st.ServiceByName(name), st.Compiled().Service(name)
+		if seen[name] || s == nil || spec == nil {
+			return
+		}
+		seen[name] = true
+		for _, required := range spec.Requires {
+			add(required)
+		}
+		ordered = append(ordered, s)
+	}
+	for i := range st.Services {
+		add(st.Services[i].Name)
+	}
+	return ordered
 }
