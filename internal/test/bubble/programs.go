@@ -184,17 +184,22 @@ func (s *supervisor) StopHung(ctx context.Context) error { return s.Kill(ctx) }
 func (s *supervisor) Kill(context.Context) error         { return s.change(func() { s.role = "" }) }
 
 // Freeze also takes the active role away: the runner thaws processes only to kill or demote them.
-func (s *supervisor) Freeze(ctx context.Context) error { return s.Demote(ctx, 0) }
-func (s *supervisor) Thaw() error                      { return nil }
-
-func (s *supervisor) Demote(context.Context, cluster.Epoch) error {
+func (s *supervisor) Freeze(context.Context) error {
 	return s.change(func() {
-		if slices.ContainsFunc(s.Specs, func(p cluster.ProcessSpec) bool { return len(p.Promote) > 0 }) {
-			s.role = "" // the real supervisor stops such a process
-		} else if s.role != "" {
+		if s.role != "" {
 			s.role = supervise.Standby
 		}
 	})
+}
+
+func (s *supervisor) Thaw() error { return nil }
+
+// Demote stops a process that has a promote command, as the real supervisor does.
+func (s *supervisor) Demote(ctx context.Context, _ cluster.Epoch) error {
+	if slices.ContainsFunc(s.Specs, func(p cluster.ProcessSpec) bool { return len(p.Promote) > 0 }) {
+		return s.Kill(ctx)
+	}
+	return s.Freeze(ctx)
 }
 
 func (s *supervisor) Processes() (all []supervise.ProcessState) {
