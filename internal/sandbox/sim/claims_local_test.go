@@ -156,7 +156,7 @@ func (r localReplica) HandTo(node string) func() (cluster.Position, error) {
 	}
 }
 
-// wanEnd stands in for a node's link with the other site. Sites is only the registry of its handlers.
+// wanEnd simulates a node's link with the other site. Sites is only the registry of its handlers.
 type wanEnd struct {
 	*wan.Sites
 	n *apiNode

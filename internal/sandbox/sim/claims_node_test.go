@@ -37,7 +37,7 @@ import (
 )
 
 // apiNode is the operator's side of a simulated node: the product's status, handlers, workflows and ticket keeper,
-// connected as in operate.New. It stands in for their member.
+// connected as in operate.New. It takes the place of their member.
 type apiNode struct {
 	*member.Member // nil, so a method that is not simulated panics
 
