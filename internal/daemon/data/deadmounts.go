@@ -1,10 +1,15 @@
 package data
 
 import (
+	"cmp"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/internal/base/mounts"
 	"github.com/hanode/hanode/replication/image"
@@ -13,12 +18,11 @@ import (
 // DeadMounts finds mounts of volumes that containers still hold after the volume server has exited. Every access to
 // such a mount fails with ENOTCONN until the container is restarted.
 //
-// It remembers the device number of each volume mount. The kernel does not reuse a number while any mount has it, so a
-// number that is mounted only in another namespace is a dead mount. No file system is accessed, and other namespaces
-// are inspected only after a volume was unmounted.
+// It remembers the device of each volume mount. A device that is mounted only in another namespace is a dead mount.
+// No volume is accessed, and other namespaces are inspected only after a volume was unmounted.
 type DeadMounts struct {
 	file    string            // keeps devices across restarts of the daemon
-	devices map[string]string // device number: service
+	devices map[string]string // result of deviceID, or an older version's bare device number: service
 }
 
 // NewDeadMounts continues with what an earlier run of the daemon has recorded.
@@ -42,8 +46,9 @@ func (d *DeadMounts) Find(services map[string]string) (map[string][]mounts.Forei
 	devices, gone := map[string]string{}, maps.Clone(d.devices)
 	for _, m := range own {
 		if service := services[m.Point]; service != "" && (isVolume(m) || image.IsMount(m)) {
-			devices[m.Dev] = service
-			delete(gone, m.Dev)
+			id := deviceID(m.Dev)
+			devices[id] = service
+			delete(gone, id)
 		}
 	}
 	dead := map[string][]mounts.Foreign{}
@@ -58,12 +63,17 @@ func (d *DeadMounts) Find(services map[string]string) (map[string][]mounts.Forei
 		}
 		for _, m := range own {
 			if services[m.Point] != "" {
+				delete(gone, deviceID(m.Dev))
 				delete(gone, m.Dev)
 			}
 		}
 		for _, m := range foreign {
-			if service := gone[m.Dev]; service != "" && (isVolume(m.Mount) || image.IsMount(m.Mount)) {
-				devices[m.Dev] = service
+			if !isVolume(m.Mount) && !image.IsMount(m.Mount) {
+				continue
+			}
+			id := deviceID(m.Dev)
+			if service := cmp.Or(gone[id], gone[m.Dev]); service != "" {
+				devices[id] = service
 				dead[service] = append(dead[service], m)
 			}
 		}
@@ -77,6 +87,20 @@ func (d *DeadMounts) Find(services map[string]string) (map[string][]mounts.Forei
 		err = os.WriteFile(d.file, b, 0o600)
 	}
 	return dead, err
+}
+
+// deviceID identifies one use of a device number. The kernel gives a free number to the next mount, which may belong to
+// another daemon, such as one in a sandbox. Each attachment of a loop device has a new sequence number (Linux 5.15), and
+// each FUSE file system has a new directory in sysfs.
+func deviceID(number string) string {
+	if seq, err := os.ReadFile("/sys/dev/block/" + number + "/diskseq"); err == nil {
+		return number + "/" + strings.TrimSpace(string(seq))
+	}
+	var dir unix.Stat_t
+	if unix.Stat("/sys/class/bdi/"+number, &dir) != nil {
+		return number
+	}
+	return fmt.Sprint(number, "/", dir.Ino)
 }
 
 func isVolume(m mounts.Mount) bool { return m.Type == "fuse.hanode" || m.Type == "fuseblk.hanode" }

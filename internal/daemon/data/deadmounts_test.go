@@ -64,7 +64,7 @@ func TestAMountThatOnlyAContainerStillHoldsIsDead(t *testing.T) {
 
 func TestTheSearchForDeadMountsReportsErrors(t *testing.T) {
 	dir := t.TempDir()
-	sysfault.Sweep{Skip: `^(open|readlink) /proc/\d|^read |^readdir`}.Run(t, func(attempt sysfault.Attempt) {
+	sysfault.Sweep{Skip: `^(open|readlink) /proc/\d| /sys/|^read |^readdir`}.Run(t, func(attempt sysfault.Attempt) {
 		d := NewDeadMounts(dir)
 		d.devices = map[string]string{"gone": "db"}
 		attempt(func() error { return errOf(d.Find(nil)) })
@@ -82,4 +82,42 @@ func TestOtherNamespacesAreNotSearchedWhileAVolumeIsMounted(t *testing.T) {
 			t.Errorf("the calls are %q: %v", calls, err)
 		}
 	}
+}
+
+func TestAReusedDeviceNumberIsNotADeadMount(t *testing.T) {
+	nstest.NeedRoot(t)
+	mount := func(at string) (number string) {
+		deadVolume(t, at)
+		all, err := mounts.List()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return all[slices.IndexFunc(all, func(m mounts.Mount) bool { return m.Point == at })].Dev
+	}
+	ours, theirs := t.TempDir(), t.TempDir()
+	services := map[string]string{ours: "db"}
+	for range 100 { // other processes compete for the number
+		d, number := NewDeadMounts(t.TempDir()), mount(ours)
+		if _, err := d.Find(services); err != nil {
+			t.Fatal(err)
+		}
+		unix.Unmount(ours, unix.MNT_DETACH)
+		if mount(theirs) != number {
+			unix.Unmount(theirs, unix.MNT_DETACH)
+			continue
+		}
+		sandbox := exec.Command("sleep", "600")
+		sandbox.SysProcAttr = &unix.SysProcAttr{Unshareflags: unix.CLONE_NEWNS}
+		if err := sandbox.Start(); err != nil {
+			t.Skipf("needs a mount namespace: %v", err)
+		}
+		dead, err := d.Find(services)
+		sandbox.Process.Kill()
+		sandbox.Wait()
+		if len(dead) > 0 || err != nil {
+			t.Errorf("the volume of another daemon is reported: %+v, %v", dead, err)
+		}
+		return
+	}
+	t.Skip("the kernel has not reused a device number")
 }
