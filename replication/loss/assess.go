@@ -1,6 +1,10 @@
 package loss
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/hanode/hanode/replication"
+)
 
 // assessment is the working state of Assess.
 type assessment struct {
@@ -33,9 +37,22 @@ func (s *assessment) infer(r *Replica) {
 	case k != nil && k.accountsFor(r):
 		s.inferred = append(s.inferred, r)
 		add(&s.answer.Proof, k.Node)
+		if s.act.Kind == Remove && mayHaveGivenUpWrites(k.History) {
+			add(&s.answer.Abandoned, r.Node)
+		}
 	case !s.inv.NeverStarted:
 		s.uncovered = append(s.uncovered, r)
 	}
+}
+
+// mayHaveGivenUpWrites reports whether a history contains a promotion that is not known to have kept every synced write.
+func mayHaveGivenUpWrites(h replication.History) bool {
+	for i := 1; i < len(h); i++ {
+		if before, turn := h[i-1], h[i]; turn.Epoch > before.Epoch && turn.Gen > before.Gen && min(before.Replicated, turn.Inherited) < replication.AllSynced {
+			return true
+		}
+	}
+	return false
 }
 
 // examine handles an affected replica that reported its state.

@@ -161,6 +161,10 @@ type Answer struct {
 	Saved      uint64   // operations that leave the history but are kept as a divergent set
 	Unexamined []string // replicas that are unreachable or cannot be compared; with Unknown they are the cause
 
+	// Abandoned lists unreachable replicas that are removed, and that may still have writes which an earlier promotion gave up.
+	// That loss was accepted then and does not affect Verdict, but those writes can no longer become a divergent set.
+	Abandoned []string
+
 	// SitesWithoutReplica have a usable replica now, and are not known to have one during or after
 	// the action. That is a loss of redundancy and does not affect Verdict.
 	SitesWithoutReplica []string

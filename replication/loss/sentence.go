@@ -10,6 +10,10 @@ import (
 // sentence words the answer for the "At risk" line of a plan.
 func (s *assessment) sentence() string {
 	a := &s.answer
+	if a.Verdict == Nothing && len(a.Abandoned) > 0 {
+		return fmt.Sprintf("unknown: the current data for %s is on %s, but %s cannot be reached and may have writes that an earlier failover gave up",
+			a.Service, list(a.Proof), list(a.Abandoned))
+	}
 	if a.Verdict == Nothing {
 		return "nothing: " + a.WhySafe
 	}

@@ -16,6 +16,9 @@ func RiskOf(answers ...loss.Answer) api.Risk {
 	var evidence []claim.Replicas
 	var unsafe []string
 	for _, a := range answers {
+		if a.Safe() && len(a.Abandoned) > 0 {
+			a.Verdict = loss.Unknown
+		}
 		evidence = append(evidence, claim.Replicas{Covered: claim.Current(a.Safe()), Proof: a.WhySafe})
 		if a.Safe() {
 			continue

@@ -8,6 +8,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/daemontest"
+	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/loss"
 )
 
@@ -68,4 +69,28 @@ func TestARestoreNeverClaimsThatDataIsSafe(t *testing.T) {
 	when("one node", func(r *rig) { r.ApplySpec(strings.Replace(daemontest.DB, `, "b"`, "", 1)) },
 		"the data on a was not examined")
 	when("no data", func(r *rig) { r.ApplySpec(daemontest.Web) }, "Verdict:nothing")
+}
+
+func TestRemovingADeadNodeAfterALossyFailoverHasAnUnknownRisk(t *testing.T) {
+	const synced = replication.AllSynced
+	for name, x := range map[string]struct {
+		replicated, inherited replication.Guarantee
+		want                  string
+	}{
+		"synchronous":  {synced, synced, "Verdict:nothing"},
+		"forced":       {synced, 0, "an earlier failover gave up Verdict:unknown"},
+		"asynchronous": {0, synced, "an earlier failover gave up Verdict:unknown"},
+	} {
+		b := active("b", 9)
+		b.History = replication.History{
+			{Epoch: 1, Gen: 1, First: 1, Promise: replication.Promise{Replicated: x.replicated}},
+			{Epoch: 2, Gen: 2, First: 5, Promise: replication.Promise{Inherited: x.inherited}},
+		}
+		var g Guard
+		g.Assess(loss.Inventory{Service: "db", Replicas: []loss.Replica{{Node: "a"}, b}}, loss.Action{Kind: loss.Remove, Nodes: []string{"a"}})
+		expect(t, show(g.Fill(new(api.Plan), api.Order{})), x.want, "!Discard:")
+		if err := g.Check(api.Order{}); err != nil {
+			t.Errorf("%s: the loss was already accepted, but the removal is refused: %v", name, err)
+		}
+	}
 }

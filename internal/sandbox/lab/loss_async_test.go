@@ -29,7 +29,7 @@ func TestRemediesForAnAsyncReplica(t *testing.T) {
 	o.sees(nodeB, "hanode service start db --timeout 1s > /dev/null 2>&1; hanode status", "DOWN", siteWait) // it cannot start before the force
 	o.sees(nodeB, toB+" --yes && echo forced-$?", "forced-0", siteWait)
 	o.activeWith(nodeB, "first")
-	o.risks(nodeB, onlyB, api.RiskNothing, "the current data for db is on b")
+	o.risks(nodeB, onlyB, api.RiskUnknown, "writes that an earlier failover gave up")
 
 	// b writes alone and is then forced out, so it saves those writes as a divergent set when it returns.
 	o.writes(nodeB, "divergent")
