@@ -2,6 +2,7 @@ package sim
 
 import (
 	"cmp"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -39,6 +40,7 @@ func TestClaimsInRareStates(t *testing.T) {
 		{"force has an unhealthy target", "a b w", db("async", "a b", ""), "break b db, kill a", "b reports a problem"},
 		{"an asynchronous replica returns", "a b w", db("async", "a b", ""), "kill b, break a db, start b", "DOWN: failed on a"},
 		{"the other site takes over", "a b w/x", db("volume", "a b", withRemote+withSiteFailover), "kill b, kill a", "db active x"},
+		{"a ticket delays one of two competing services", "a b w/x", db("cold", "b", withRemote+"load = 60", service("web", "cold", "b", "load = 60")), "kill b, start b, cycle a", "web runs on [b]"},
 		{"the other site avoids a node", "a b w/x y wl", db("volume", "a b", withRemote+withSiteFailover), "avoid x", "protected"},
 	} {
 		t.Run(x.name, func(t *testing.T) {
@@ -61,6 +63,7 @@ func TestClaimsInRareStates(t *testing.T) {
 				}
 			})
 			k.judge(c)
+			got += fmt.Sprint("\nweb runs on ", k.d.servedBy("web"))
 			for _, st := range k.shown {
 				got += "\n" + describe(st)
 			}
@@ -79,6 +82,8 @@ func (k *walk) perform(s *session, words []string) {
 		e = happening{m.name + " dies", m.powerOff}
 	case "start":
 		e = happening{m.name + " returns", m.start}
+	case "cycle":
+		e = m.at.powerCycle(s)
 	case "cut":
 		e = happening{strings.Join(words, " "), func() { m.w.script.cut(m.i, k.d.named(words[2]).i) }}
 	case "lead":

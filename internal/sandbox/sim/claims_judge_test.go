@@ -381,7 +381,7 @@ func (k *walk) suffer(s *session, site *datacenter, e happening) {
 		return
 	}
 	var wrong []api.SimulatedService
-	for _, runs := range []int{1, 4, 32, 500} { // more runs only add outcomes
+	for _, runs := range []int{1, 4, 32, 128, 500} { // more runs only add outcomes
 		out, err := Play(context.Background(), in, PlayOptions{Events: e.text, Runs: runs})
 		if err != nil {
 			k.counts["simulations that were refused"]++

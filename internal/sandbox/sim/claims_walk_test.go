@@ -41,11 +41,11 @@ const (
 type tally struct {
 	counts         map[string]int
 	distinct       map[uint64]bool
-	contradictions map[string][]string // by kind
+	contradictions map[string][]uint64 // the seeds, by kind
 }
 
 func newTally() *tally {
-	return &tally{counts: map[string]int{}, distinct: map[uint64]bool{}, contradictions: map[string][]string{}}
+	return &tally{counts: map[string]int{}, distinct: map[uint64]bool{}, contradictions: map[string][]uint64{}}
 }
 
 func TestEveryClaimComesTrue(t *testing.T) {
@@ -53,15 +53,16 @@ func TestEveryClaimComesTrue(t *testing.T) {
 	sum, seed := newTally(), *claimsSeed
 	for ; len(sum.distinct) < *claimsStates; seed++ {
 		newWalk(t, seed, sum).run()
+		if seed%100 == 0 {
+			t.Logf("seed %d: %d distinct states", seed, len(sum.distinct))
+		}
 	}
 	t.Logf("seeds %d to %d: %d states, of which %d are distinct", *claimsSeed, seed-1, sum.counts["states"], len(sum.distinct))
 	for _, name := range slices.Sorted(maps.Keys(sum.counts)) {
 		t.Logf("%8d %s", sum.counts[name], name)
 	}
 	for _, kind := range slices.Sorted(maps.Keys(sum.contradictions)) {
-		all := sum.contradictions[kind]
-		slices.SortStableFunc(all, func(a, b string) int { return len(a) - len(b) })
-		t.Errorf("%d seeds contradict %q. The shortest:\n%s", len(all), kind, strings.Join(all[:min(len(all), 3)], "\n"))
+		t.Errorf("these seeds contradict %q: %v", kind, sum.contradictions[kind])
 	}
 }
 
@@ -188,7 +189,8 @@ func (k *walk) expect(claim string, holds bool, details ...any) bool {
 	if trace := k.d.sites[0].trace; *claimsTrace {
 		text += "\n" + strings.Join(trace[max(0, len(trace)-400):], "\n")
 	}
-	k.contradictions[claim] = append(k.contradictions[claim], text)
+	k.t.Logf("%q is contradicted: %s", claim, text)
+	k.contradictions[claim] = append(k.contradictions[claim], k.seed)
 	return false
 }
 
@@ -335,11 +337,7 @@ func (k *walk) randomFault(s *session, m *machine) happening {
 		case kind == "restart daemon" && m.isLiveNode():
 			e.apply = func() { m.crash(); m.start() }
 		case kind == "power cycle" && d.rng.IntN(3) == 0:
-			e = happening{"all die 1s all return", func() {
-				m.at.each((*machine).powerOff)
-				s.runFor(time.Second)
-				m.at.each((*machine).start)
-			}}
+			e = m.at.powerCycle(s)
 		case kind == "fence" && strings.Contains(d.text, "fence_device"):
 			e.apply = func() { d.sites[0].testFences("no response") }
 		case kind == "wan" && len(d.sites) > 1:
@@ -360,6 +358,14 @@ func (k *walk) randomFault(s *session, m *machine) happening {
 		}
 		return e
 	}
+}
+
+func (c *datacenter) powerCycle(s *session) happening {
+	return happening{"all die 1s all return", func() {
+		c.each((*machine).powerOff)
+		s.runFor(time.Second)
+		c.each((*machine).start)
+	}}
 }
 
 func (c *datacenter) each(f func(*machine)) {

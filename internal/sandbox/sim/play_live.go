@@ -24,7 +24,7 @@ type live struct {
 	snapshot    []byte         // of state
 	next        *state.Command // applies the spec of the request; nil: there is none
 	final       *state.State   // state after next
-	spec        *cluster.Spec  // of final, but with its remote blocks
+	spec        *cluster.Spec  // of final, but with the services of the other site
 	unconfirmed []string       // services that wait for a confirmation from the other site (T5)
 	away        []string       // services that the other site owns
 }
@@ -65,10 +65,15 @@ func load(in *api.SimulationInput) (*live, error) {
 	})
 	for i := range st.Services {
 		s := &st.Services[i]
-		if t := s.Lock.Ticket; t.Holds() && t.Sure&^l.summary.Unreachable == 0 {
+		t := s.Lock.Ticket
+		if !t.Holds() {
+			continue
+		}
+		if t.Sure&^l.summary.Unreachable == 0 {
 			l.unconfirmed = append(l.unconfirmed, s.Name)
 		}
-		s.Lock.Ticket = ticket.Record{}
+		// This ticket never expires, but a node that returns still needs a confirmation for each service.
+		s.Lock.Ticket = ticket.Record{Phase: ticket.Here, Other: t.Other, Term: t.Term, Rev: t.Rev, Sure: t.Sure}
 	}
 	if st.Compiled() != nil {
 		if st.Spec.Compiled, err = l.oneSite(st.Compiled()); err != nil {
@@ -83,13 +88,13 @@ func load(in *api.SimulationInput) (*live, error) {
 	return l, nil
 }
 
-// oneSite encodes a spec without its remote blocks, and without the services of the other site.
+// oneSite encodes a spec without the services of the other site.
 func (l *live) oneSite(spec *cluster.Spec) ([]byte, error) {
 	local := *spec
 	local.Services = nil
 	for _, s := range spec.Services {
 		if !slices.Contains(l.away, s.Name) {
-			s.Remotes, s.Home = nil, ""
+			s.Home = ""
 			local.Services = append(local.Services, s)
 		}
 	}
@@ -230,7 +235,28 @@ func (s *script) rebuild() {
 		h.raft.contact = w.t
 	}
 	w.after(0, w.raftLoop)
+	if slices.ContainsFunc(l.final.Services, func(v state.Service) bool { return v.Lock.Ticket.Holds() }) {
+		for _, h := range w.hosts {
+			s.confirmTickets(h)
+		}
+	}
 	s.runFor(time.Second + 2*l.longestLease() + w.between(0, renew))
+}
+
+// confirmTickets plays a second site that confirms every ticket when a node asks (T5). Each confirmation is a separate log
+// entry, so their order can decide between services that compete for a node.
+func (s *script) confirmTickets(h *host) {
+	s.w.after(s.w.between(ticket.AskEvery/2, ticket.AskEvery), func() { s.confirmTickets(h) })
+	if !h.up || h.paused {
+		return
+	}
+	for _, errand := range h.core.Errands(h.now()) {
+		reply := decide.Answered{Errand: errand}
+		for _, q := range errand.Questions {
+			reply.Answers = append(reply.Answers, ticket.Answer{Yes: q.Want == ticket.Ack, Phase: ticket.Away, Word: q.Word})
+		}
+		h.step(reply)
+	}
 }
 
 // uptime is how long the simulated daemons have been running, so that none behaves as it does after a cold start.
