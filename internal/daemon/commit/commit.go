@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/incident"
 )
@@ -19,8 +20,15 @@ import (
 // Committer commits commands on behalf of operators.
 type Committer struct{ Deps }
 
-// CommitOne has a command about a member committed with its decision. Its plan says that no replica is affected:
-// a command that affects one makes its own plan, with a Guard.
+// riskOf is unknown unless a log entry is of a kind that leaves all replicas as they are. For the other kinds, the handler
+// examines the replicas.
+func riskOf(cmd *state.Command) api.Risk {
+	harmless := cmd.MemberSet != nil && !cmd.MemberSet.Drain || cmd.Approval != nil && !cmd.Approval.Yes ||
+		cmd.AckAlarm != nil || cmd.CheckPause != nil || cmd.OperatorSet != nil || cmd.Level != nil
+	return api.RiskOf(claim.Command{LeavesReplicas: claim.Current(harmless)}.Risk())
+}
+
+// CommitOne commits a command with its decision.
 // step is for the plan, in the imperative. sentence is for the log, and text for the user once the command is done.
 func (b *Committer) CommitOne(ctx context.Context, o api.Order, kind, step, sentence, text string, cmd *state.Command) (*api.Outcome, error) {
 	if err := b.CheckBase(ctx, o); err != nil {
@@ -30,7 +38,7 @@ func (b *Committer) CommitOne(ctx context.Context, o api.Order, kind, step, sent
 		if err := b.NoQuorum(); err != nil {
 			return nil, err
 		}
-		return &api.Outcome{Plan: b.Based(&api.Plan{Order: step, Steps: []api.Step{{N: 1, Of: 1, Text: step}}, Risk: api.NoReplicaAffected})}, nil
+		return &api.Outcome{Plan: b.Based(&api.Plan{Order: step, Steps: []api.Step{{N: 1, Of: 1, Text: step}}, Risk: riskOf(cmd)})}, nil
 	}
 	cmd.Decision = &state.Decision{Kind: kind, OrderedBy: o.Who, Reason: o.Reason, Outcome: "done", Sentence: sentence}
 	out, err := b.Commit(ctx, Signed(o, cmd))

@@ -129,3 +129,18 @@ func TestRetriesEndWithTheRefusal(t *testing.T) {
 		t.Error("a temporary refusal hides its cause")
 	}
 }
+
+func TestOnlyAHarmlessEntryIsPlannedWithoutRisk(t *testing.T) {
+	for cmd, harmless := range map[*state.Command]bool{
+		{AckAlarm: &state.AlarmAck{}}:              true,
+		{Approval: &state.Approval{}}:              true,
+		{Approval: &state.Approval{Yes: true}}:     false,
+		{MemberSet: &state.MemberSet{Drain: true}}: false,
+		{MemberRemove: &state.MemberRemove{}}:      false,
+	} {
+		out, err := newRig(t).Commits.CommitOne(t.Context(), api.Order{Plan: true}, "", "", "", "", cmd)
+		if err != nil || out.Plan.Risk.None() != harmless {
+			t.Errorf("%s: %s", daemontest.Show(cmd), result(out, err))
+		}
+	}
+}

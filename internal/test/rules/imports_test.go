@@ -137,7 +137,7 @@ var mayImport = map[string][]string{
 	"internal/daemon/survey": {"cluster", "internal/api", "internal/daemon/snapshot", "internal/daemon/tickets", "failover/plan", "failover/claim"},
 	"internal/daemon/moves": {"cluster", "failover/decide", "replication/loss", "internal/api", "internal/daemon/commit",
 		"internal/daemon/site", "internal/daemon/snapshot", "internal/daemon/survey", "internal/daemon/tickets", "failover/claim", "internal/base/smallfile", "failover/alarm", "failover/agent", "failover/forecast", "failover/service", "failover/supervise", "failover/plan"},
-	"internal/daemon/commit": {"cluster", "failover/decide", "failover/plan", "internal/api", "internal/daemon/membership", "internal/daemon/peers",
+	"internal/daemon/commit": {"failover/claim", "cluster", "failover/decide", "failover/plan", "internal/api", "internal/daemon/membership", "internal/daemon/peers",
 		"internal/daemon/snapshot"},
 	"internal/daemon/daemontest": {"cluster", "failover/decide", "internal/api", "internal/daemon/commit", "internal/daemon/peers",
 		"internal/daemon/snapshot"},
