@@ -122,20 +122,21 @@ type Member struct {
 	asOf     uint64                 // of the peers that the state directory had at the start
 	moves    atomic.Pointer[[]Move] // pending: see readdress.go
 
-	malformed  atomic.Uint64
-	leaving    bool                                 // this member was removed; only on the loop
-	parted     map[cluster.MemberNo]cluster.Instant // until when others that were removed are talked to; only on the loop
-	leading    atomic.Bool                          // what the core was told last; written only on the loop
-	beat       raft.Beat
-	timing     atomic.Pointer[cluster.Timing] // in force; nil: the log has not told it yet
-	logTime    atomic.Int64
-	health     health
-	place      place
-	needs      needs
-	committed  chan struct{}   // as leader: something was committed that followers act on
-	caughtUpIn uint64          // the last term in which this member, as leader, has waited for the log; only on the loop
-	startWall  time.Time       // the wall clock when this daemon started,
-	startAt    cluster.Instant // at this instant
+	malformed   atomic.Uint64
+	leaving     bool                                 // this member was removed; only on the loop
+	parted      map[cluster.MemberNo]cluster.Instant // until when others that were removed are talked to; only on the loop
+	leading     atomic.Bool                          // what the core was told last; written only on the loop
+	beat        raft.Beat
+	timing      atomic.Pointer[cluster.Timing] // in force; nil: the log has not told it yet
+	logTime     atomic.Int64
+	lastApplied atomic.Uint64
+	health      health
+	place       place
+	needs       needs
+	committed   chan struct{}   // as leader: something was committed that followers act on
+	caughtUpIn  uint64          // the last term in which this member, as leader, has waited for the log; only on the loop
+	startWall   time.Time       // the wall clock when this daemon started,
+	startAt     cluster.Instant // at this instant
 }
 
 // New opens the log and the port, and starts nothing.
@@ -393,13 +394,32 @@ func (m *Member) Group() *raft.Group { return m.group }
 func (m *Member) Dir() *Dir { return m.cfg.Dir }
 
 // Commit has a command committed, wherever the leader is, and answers what it came to. A refusal by the state is in the Outcome; an error means that the
-// command was not, or, for raft.ErrUnknownOutcome, may have been, committed.
+// command was not, or, for raft.ErrUnknownOutcome, may have been, committed. It waits until this member has applied the command, so that the caller reads its own write.
 func (m *Member) Commit(ctx context.Context, cmd *state.Command) (state.Outcome, error) {
 	cmd.At = m.wall()
-	return m.commit(ctx, cmd)
+	o, err := m.commit(ctx, cmd)
+	if err == nil && cmd.Nop == nil {
+		m.awaitApplied(ctx, o.Index)
+	}
+	return o, err
 }
 
-// CommitSettled is like Commit, but if the leader changes during the commit, it waits for the next leader and finds out what happened to the command.
+// appliedWithin bounds the wait of a follower for its own command, which is committed even if this member's disk has stalled.
+const appliedWithin = 2 * time.Second
+
+func (m *Member) awaitApplied(ctx context.Context, index uint64) {
+	ctx, cancel := context.WithTimeout(ctx, appliedWithin)
+	defer cancel()
+	for pause := time.Millisecond; m.lastApplied.Load() < index; pause = min(2*pause, 10*time.Millisecond) {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(pause):
+		}
+	}
+}
+
+// CommitSettled is like Commit, but leaves that wait to its caller. If the leader changes during the commit, it waits for the next leader and finds out what happened to the command.
 func (m *Member) CommitSettled(ctx context.Context, cmd *state.Command) (state.Outcome, error) {
 	cmd.At = m.wall()
 	return outcomeOf(m.proposer.ProposeSettled(ctx, cmd.Encode(), (&state.Command{Nop: &state.Nop{}}).Encode()))
@@ -492,6 +512,7 @@ func (m *Member) applied(index uint64, cmd *state.Command, o state.Outcome) {
 		m.followTiming()
 	}
 	m.local.Applied(index, cmd, o)
+	m.lastApplied.Store(index)
 }
 
 // tellFollowers has a leader tell the others how far the log is committed: what was is something that they act on.
