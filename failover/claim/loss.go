@@ -57,6 +57,7 @@ type Promotion struct {
 	FlushedAtShutdown bool // the log records that the volumes were synced to disk when the cluster shut down
 
 	Stale         bool   // see plan.Service.Stale
+	Forked        bool   // recover or restore has declared the replica to be in sync, without comparing it
 	Recreated     bool   // the service was removed and applied again, and its earlier files exist
 	CachesLost    string // why all in-sync replicas lost their unsynced writes, or ""
 	LostOnArrival string // what the move from the other site may have lost, or ""
@@ -72,6 +73,8 @@ func (p Promotion) Loss() Loss {
 	switch {
 	case s == nil || !p.InSync:
 		return Loss{}
+	case p.Forked && s.HasData():
+		return Loss{text: "unknown, because the cluster was recovered or restored, and its former members may have had newer writes"}
 	case p.Recreated:
 		return Loss{text: "unknown, because the service was removed and applied again; the decision of that apply names anything that was discarded"}
 	case p.NeverServed && p.LostOnArrival != "":
