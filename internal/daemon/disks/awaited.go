@@ -46,6 +46,22 @@ func MissingAfterRestore(s *cluster.Spec, node string) (warnings []string) {
 	return warnings
 }
 
+// UnlockMissing clears the immutable flag of the old mount points whose volumes are gone, so that a backup can be unpacked there.
+// The spec may be nil.
+func UnlockMissing(s *cluster.Spec) (warnings []string) {
+	if s == nil {
+		return nil
+	}
+	for _, sv := range s.Services {
+		for _, v := range missing(sv.Volumes) {
+			if err := LetGo(v.Path); err != nil {
+				warnings = append(warnings, fmt.Sprintf("%v. Before you unpack a backup into %s, unmount it and run chattr -i %[2]s", err, v.Path))
+			}
+		}
+	}
+	return warnings
+}
+
 func missing(volumes []cluster.VolumeSpec) []cluster.VolumeSpec {
 	return slices.DeleteFunc(slices.Clone(volumes), func(v cluster.VolumeSpec) bool { return Exists(v.Backing) })
 }

@@ -160,6 +160,7 @@ func Restore(_ context.Context, o api.RestoreOptions, _ api.Progress) (*api.Rest
 	if err != nil {
 		return nil, err
 	}
+	out.Warnings = append(out.Warnings, disks.UnlockMissing(old.Compiled())...)
 	out.InitResult, out.From, out.SpecVersion, out.BackupAt = *first, from.From, from.Spec.N, api.Stamp(from.LogTime)
 	for _, s := range from.Services {
 		out.Stopped = append(out.Stopped, s.Name)

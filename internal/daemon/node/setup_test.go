@@ -11,7 +11,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/disks"
 	"github.com/hanode/hanode/internal/test/nstest"
 	"github.com/hanode/hanode/internal/test/sysfault"
 )
@@ -35,6 +37,14 @@ func TestSetupRestoresABackupOnlyIntoANewDirectory(t *testing.T) {
 		wantRefusal(r.T, restore(), api.CodeRefused, o.DataDir)
 		_, err = made(&n.dir.Identity, dir)
 		wantRefusal(r.T, err, api.CodeFailed, dir)
+	})
+}
+
+func TestSetupRestoreUnlocksTheMountPointOfAMissingVolume(t *testing.T) {
+	inFakeTime(t, func(r *rig) {
+		point := r.TempDir()
+		spec := &cluster.Spec{Services: []cluster.ServiceSpec{{Volumes: []cluster.VolumeSpec{{Path: point, Backing: point + ".gone"}}}}}
+		r.contains(sysfault.Trace(r, func() { disks.UnlockMissing(spec) }), "ioctl "+point)
 	})
 }
 
