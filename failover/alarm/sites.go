@@ -22,6 +22,9 @@ var (
 	SiteNotLinked = variant(SiteSilent,
 		"site {object} is up, but has not linked with {node}",
 		"check the WAN link from {node}; if {node} replaces a node with the same name, run {command} at {object}")
+	SiteUnlinked = variant(SiteSilent,
+		"site {object} is not linked to this site, so nothing is replicated and no service can move there",
+		"to link the sites again, {commands}")
 
 	SiteLag = declare(Kind{Code: "site-lag", Severity: Warn, Ends: WithCopy, Part: Consequence,
 		Text: "the replica of {object} on {state}",
@@ -61,8 +64,11 @@ var (
 		Text:    "a service from site {object} cannot be added to the spec of this site: {why}",
 		Remedy:  "change the spec at either site; hanode retries automatically",
 		Section: SiteSection,
-		Meaning: "A service from the other site conflicts with the spec of this site, or has an older block that could delete restore points.",
+		Meaning: "A service from the other site conflicts with the spec of this site, or has an older block that could delete restore points. The site that owns the service raises the alarm too.",
 		Action:  "Change the name, address or path given in the alarm, or apply the newer block at the other site."})
+	SiteSpecNotCopied = variant(SiteSpec,
+		"the latest spec of {object} has not been accepted by site {site}. Planned moves are refused, and a site failover would not use that spec",
+		"run hanode status at {site} to see the cause")
 
 	SiteDiffers = declare(Kind{Code: "site-differs", Severity: Warn, Ends: WithService,
 		Text:    "{object} might fail to start at its other site: {why}",

@@ -24,7 +24,7 @@ func (v *View) vacate(s *Service) Verdict {
 			out.Ask |= v.Group.Voters()
 		}
 	case holder != nil && s.Lock.Sticky:
-		out.Sentence += fmt.Sprintf(". %s may still be serving alone. Start that node or, if it is permanently lost, run hanode member remove %[1]s", holder.Name)
+		out.Sentence += fmt.Sprintf(". %s may still be serving alone. Start that node or, if it is permanently lost, power it off and run hanode member remove %[1]s", holder.Name)
 	case v.Silent(h.Node) || v.Idle(s):
 		out.Move, out.Ask = true, v.Group.Voters().Without(h.Node)
 	}
@@ -37,7 +37,7 @@ func (s *Service) lacksTicket(m *Member) string {
 	case r.Bars():
 		return fmt.Sprintf("%s cannot run the service because it is at site %s or moving there", m.Name, r.Other)
 	case !r.Allows(m.No):
-		return fmt.Sprintf("%s is waiting for confirmation that site %s is not serving (if that site is powered off, run hanode site claim %s)", m.Name, r.Other, s.Name)
+		return fmt.Sprintf("%s is waiting for confirmation that site %s is not serving (see hanode site status)", m.Name, r.Other)
 	case s.Reports[m.No].NoTicket && s.lacksGroupTicket(m) == "": // another member's ticket also ends this one's deadline
 		return fmt.Sprintf("%s has no valid lease from the arbiter, so site %s may take over (see hanode site status)", m.Name, r.Other)
 	}

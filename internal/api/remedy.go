@@ -2,6 +2,7 @@ package api
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -95,4 +96,10 @@ func (e *Error) describeRemedies() {
 		e.Do += sentence
 	}
 	e.Do = cmp.Or(e.Do, "see hanode status")
+}
+
+// HowToRelink lists the commands that restore the link between two sites, of which own has lost it.
+func HowToRelink(own, other string) string {
+	return fmt.Sprintf("run %s at %s, then hanode site invite %[2]s at %s, and then the printed hanode site join command at %[2]s",
+		OpSiteRemove.Command(SiteRequest{Site: own}), other, own)
 }

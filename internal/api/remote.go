@@ -17,6 +17,7 @@ const (
 	ReasonRemoteUnable      = "remote-unable"      // the replica is current, but its node could not start the service
 	ReasonRemoteDiffers     = "remote-differs"     // users, groups or same_files differ between the nodes
 	ReasonRemoteUnknown     = "remote-unknown"     // there is no current information
+	ReasonSiteManual        = "site-manual"        // the spec asks for automatic site failover, but the arbiter is unreachable
 	ReasonSiteDegraded      = "site-degraded"      // the service is away, and is degraded at the site that holds it
 	ReasonSiteDown          = "site-down"          // the service is away, and no site serves it
 )
@@ -40,6 +41,8 @@ type RemoteReplica struct {
 	State string `json:"state"`  // RemoteInSync, or one of the reasons that begin with "remote-"
 	LagMs Millis `json:"lag_ms"` // an upper bound of the replication lag; -1: unknown
 	Text  string `json:"text"`
+
+	MayServe bool `json:"may_serve,omitempty"` // that site is unreachable, and may have taken over the service
 }
 
 // ProtectionWithinSite is the protection against the loss of one node. It ignores the second site.
@@ -47,7 +50,7 @@ func (s *Service) ProtectionWithinSite() string { return cmp.Or(s.LocalProtectio
 
 // ReasonsWithinSite are the ProtectionReasons without the one about the remote replica.
 func (s *Service) ReasonsWithinSite() []string {
-	return slices.DeleteFunc(slices.Clone(s.ProtectionReasons), func(r string) bool { return s.Remote != nil && r == s.Remote.State })
+	return slices.DeleteFunc(slices.Clone(s.ProtectionReasons), func(r string) bool { return r == ReasonSiteManual || s.Remote != nil && r == s.Remote.State })
 }
 
 // Serving is what a node of the site that holds a service reports about it.

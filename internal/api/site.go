@@ -52,6 +52,8 @@ type SiteService struct {
 	Remedy       *Remedy      `json:"remedy,omitempty"`        // it is down, or may be; status also knows remedies within one site
 	Setup        *NodeSetup   `json:"setup,omitempty"`         // only with SiteQuery.Local
 	Lock         *SiteLock    `json:"lock,omitempty"`          // nil: the node runs a version that does not report it
+
+	Refused string `json:"-"` // the note that says why Remedy is nil although a replica is usable
 }
 
 // Unit names what a site command moves: the service's group, or else the service.

@@ -21,7 +21,7 @@ func ClientsOf(s *api.Status, v *api.Service) api.Clients {
 		return api.ClientsUnknown
 	case v.State == api.StateActive && v.Protection != api.Down:
 		return api.ClientsServed
-	case !s.Cluster.Quorum && v.Active == "" && len(unreachableNodes(s, v)) > 0, mayServeAlone(s, v):
+	case !s.Cluster.Quorum && v.Active == "" && len(unreachableNodes(s, v)) > 0, mayServeAlone(s, v), mayServeRemotely(v):
 		return api.ClientsUnknown
 	}
 	return api.ClientsDown
@@ -31,6 +31,8 @@ func ClientsOf(s *api.Status, v *api.Service) api.Clients {
 func mayServeAlone(s *api.Status, v *api.Service) bool {
 	return v.Active == "" && v.PinnedTo != "" && isUnreachable(s.Member(v.PinnedTo))
 }
+
+func mayServeRemotely(v *api.Service) bool { return v.Remote != nil && v.Remote.MayServe }
 
 func clientsAtOtherSite(v *api.Service) api.Clients {
 	switch {
@@ -131,6 +133,7 @@ type tally struct {
 	served, unknown, stopped []string
 	full                     []string // those of served whose writes fail for lack of space
 	down                     []string // failed, held or overdue
+	remote                   []string // those of down that the other site may have taken over
 	starting                 []string // not ready yet, or moving
 	isolated                 bool     // there is no quorum, and unreachable nodes may be running the unknown services
 }
@@ -146,6 +149,8 @@ func tallyOf(s *api.Status) (t tally) {
 			}
 		case c == api.ClientsNone:
 			t.stopped = append(t.stopped, v.Name)
+		case s.Cluster.Quorum && mayServeRemotely(v):
+			t.down, t.remote = append(t.down, v.Name), append(t.remote, v.Name)
 		case c == api.ClientsUnknown:
 			t.unknown = append(t.unknown, v.Name)
 			t.isolated = t.isolated || !s.Cluster.Quorum && v.State != api.StateAway && len(unreachableNodes(s, v)) > 0
@@ -165,7 +170,7 @@ func (t *tally) clients() api.Clients {
 		return api.ClientsPartial
 	case len(t.served) > 0:
 		return api.ClientsServed
-	case len(t.unknown) > 0:
+	case len(t.unknown)+len(t.remote) > 0:
 		return api.ClientsUnknown
 	case notServed > 0:
 		return api.ClientsDown
@@ -197,7 +202,8 @@ func (t *tally) impact() string {
 			out = append(out, all+" services are "+predicate)
 		}
 	}
-	say(t.down, "down.")
+	say(slices.DeleteFunc(slices.Clone(t.down), func(name string) bool { return slices.Contains(t.remote, name) }), "down.")
+	say(t.remote, "down at this site, but may be running at the other site.")
 	if t.isolated {
 		say(t.unknown, "down here. Whether clients are served elsewhere is unknown.")
 	} else if len(t.unknown) > 0 {

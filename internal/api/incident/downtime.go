@@ -80,6 +80,9 @@ func (t *Tracker) measureOutages(now time.Time) {
 					o.Until, o.Clients, t.changed = at, api.ClientsServed, true
 				}
 			}
+			if k.latest.Blackout { // the history has only the end of the outage
+				continue
+			}
 			recorded := t.History.Downtime(name, o.Began, cmp.Or(o.Until, now))
 			o.Recorded, t.changed = recorded, t.changed || !o.isOpen() && recorded != o.Recorded
 		}

@@ -15,7 +15,7 @@ const (
 	NodeLost                     // its node stopped renewing the lease
 	NodeOverloaded               // its node handed it over because it was too slow
 	ServiceFailed                // its node handed it over because it failed there
-	SiteLost                     // this site took it over from the other one
+	SiteLost                     // it changed sites by a failover, or by a switchover that accepted data loss
 )
 
 // Move is a grant in the cluster's log, or a site failover.
@@ -26,6 +26,7 @@ type Move struct {
 	Epoch             uint64
 	Zero              time.Time // when the service was last served, or when its node detected that it had failed
 	Shutdown          bool      // From handed it over because its daemon was stopping
+	Forced            bool
 	Sentence, Lost    string
 }
 
@@ -55,12 +56,17 @@ func (t *Tracker) Moved(m Move, now time.Time) {
 		o.Began, o.Since = m.Zero, m.Zero
 	}
 	o.To, o.Epoch, o.Clients, o.Zero = m.To, m.Epoch, api.ClientsDown, m.Zero
+	if o.Sites = o.Sites || m.Reason == SiteLost; r.Blackout && o.From == "" {
+		o.From = m.From
+	}
 	delete(t.readiness, o.Decision)
-	if r.Cause != api.CauseSite || m.Reason != Planned { // the start after a site failover knows nothing of the loss
+	if r.Cause != api.CauseSite || m.Reason != Planned || m.Forced { // the start after a site failover knows nothing of the loss
 		o.Decision, o.Note = m.Decision, clip(m.Sentence)
 		o.addLoss(m)
 	}
-	t.readiness[m.Decision] = o
+	if t.readiness[m.Decision] = o; m.Forced {
+		r.note(now, period(clip(m.Sentence)))
+	}
 	if m.Reason != Planned {
 		k.moved, r.LastMove, r.AtStart = r, now, r.AtStart && r.Cause != api.CauseService
 		t.confirm(r, now)

@@ -53,6 +53,7 @@ type evidence struct {
 	Removed     bool `json:",omitempty"` // the member did not return, but was removed from the cluster
 	Overloaded  bool `json:",omitempty"` // the node handed over its services because it was too slow
 	Slow        bool `json:",omitempty"` // its services took too long to start or move, but were not seen to fail
+	Blackout    bool `json:",omitempty"` // all nodes were down, from an unknown time before Began
 	Interrupted bool `json:",omitempty"` // this daemon was restarted meanwhile, so it does not know the duration
 }
 
@@ -90,6 +91,7 @@ type outage struct {
 	Measured     bool          `json:",omitempty"` // Since and Until both come from Decision
 	Estimated    bool          `json:",omitempty"` // Earlier includes an estimate
 	Brief        bool          `json:",omitempty"` // it was not serving shortly after Until, so it may not have served at all
+	Sites        bool          `json:",omitempty"` // it has moved between the sites
 	Unknown      bool          `json:",omitempty"`
 }
 
@@ -150,6 +152,11 @@ func (r *record) outageOf(service string) *outage {
 		return nil
 	}
 	return r.byService[service]
+}
+
+func (r *record) forget(service string) {
+	r.Services = slices.DeleteFunc(r.Services, func(o *outage) bool { return o.Name == service })
+	delete(r.byService, service)
 }
 
 // maxTimeline bounds the entries that a record stores. The latest entry is always kept.
@@ -215,6 +222,9 @@ func (r *record) presentTitle() string {
 		}
 		return services(r.names(nil)) + " failed on " + r.Object + "."
 	case api.CauseQuorum:
+		if r.Blackout {
+			return "All nodes of this cluster restarted after a power loss or crash."
+		}
 		return noQuorumTitle(r.Object, r.Missing)
 	case api.CausePartition:
 		return strings.Replace(r.Object, "/", " and ", 1) + " cannot reach each other."
@@ -244,7 +254,7 @@ func (r *record) title() string {
 	switch {
 	case r.Object != "" && len(r.AlsoOn) > 0:
 		return services(r.names(nil)) + " failed on " + list(append([]string{r.Object}, r.AlsoOn...), "and") + "."
-	case r.Cleared.IsZero() || r.Cause == api.CauseService:
+	case r.Cleared.IsZero() || r.Cause == api.CauseService || r.Blackout:
 		return r.presentTitle()
 	case r.Cause == api.CauseQuorum && len(r.Missing) > 0:
 		return r.Object + " had no quorum" + lasted + " It could not reach " + list(r.Missing, "or") + "."
@@ -346,6 +356,8 @@ func (r *record) summarize(in *api.Incident) {
 	counted := "."
 	if r.Cause == api.CauseService && !r.Slow { // clients may have been affected earlier, for example while a check was timing out
 		counted = " after the failure was detected."
+	} else if r.Cause == api.CauseSite && r.Observed && !r.LastMove.IsZero() {
+		counted = ", or less if " + r.Object + " served clients while it was unreachable."
 	}
 	switch {
 	case longest == nil && r.Handover != "":
@@ -436,6 +448,8 @@ func (r *record) actions() (out []string) {
 	case r.Cause == api.CauseService && len(r.Services) > 0:
 		out = append(addOnce(out, instruction(strings.TrimSuffix(r.revertRemedy(), "; "))), explainService(r.Services[0].Name))
 	case r.Cause == api.CauseService:
+	case r.Blackout:
+		out = append(out, "Look for the cause in the system logs of the nodes.")
 	case r.Cause == api.CauseQuorum && persists:
 		return []string{restoreQuorum(r.Missing)}
 	case r.Cause == api.CauseQuorum:
@@ -452,7 +466,7 @@ func (r *record) actions() (out []string) {
 	case persists:
 		out = append(out, checkMembers([]string{r.Object}))
 		if r.replaceable {
-			out = append(out, "If it is permanently lost, run hanode member replace "+r.Object+".")
+			out = append(out, "If it is permanently lost, run "+api.OpMemberReplace.Command(api.MemberRequest{Name: r.Object}).String()+".")
 		}
 	default:
 		out = append(out, "Look for the cause in the system log of "+r.Object+".")
@@ -463,7 +477,7 @@ func (r *record) actions() (out []string) {
 			codes, out = append(codes, a.Code), addOnce(out, instruction(strings.TrimPrefix(a.Remedy, r.revertRemedy())))
 		}
 	}
-	if moved := r.names(func(o *outage) bool { return o.To != "" && o.To != o.From }); len(moved) > 0 && !r.active() && !r.Removed && r.Cause != api.CauseSite {
+	if moved := r.names(func(o *outage) bool { return o.To != "" && o.To != o.From && !o.Sites }); len(moved) > 0 && !r.active() && !r.Removed && r.Cause != api.CauseSite {
 		out = append(out, "To move "+services(moved)+" back, run hanode failback "+agree(moved, moved[0], "--all")+".")
 	}
 	return out

@@ -47,6 +47,7 @@ type Tracker struct {
 	attached   map[Key]*record
 	operations []Operation // the recent ones
 	journal
+	blackout
 }
 
 // known is what the tracker remembers about a service.
@@ -63,13 +64,14 @@ type known struct {
 // the tracker is usable but has no history.
 func NewTracker(self string, saved []byte) (*Tracker, error) {
 	t := &Tracker{self: self, runs: map[string]uint64{}, services: map[string]*known{}, readiness: map[string]*outage{}, journal: newJournal()}
+	t.joined = map[string]time.Time{}
 	var file savedFile
 	if saved != nil {
 		if err := json.Unmarshal(saved, &file); err != nil {
 			return t, err
 		}
 	}
-	t.pending = file.Events
+	t.pending, t.enabled, t.interrupted = file.Events, file.Enabled, slices.Clone(file.Enabled)
 	t.records = slices.DeleteFunc(file.Incidents, func(r *record) bool { return r == nil })
 	for _, r := range t.records {
 		r.Services = slices.DeleteFunc(r.Services, func(o *outage) bool { return o == nil })
@@ -89,7 +91,8 @@ func NewTracker(self string, saved []byte) (*Tracker, error) {
 
 type savedFile struct {
 	Incidents []*record
-	Events    []Event // not yet in the cluster's log
+	Events    []Event  // not yet in the cluster's log
+	Enabled   []string `json:",omitempty"` // see blackout
 }
 
 // Save returns what NewTracker needs after a restart, or nil if that has not changed.
@@ -98,7 +101,7 @@ func (t *Tracker) Save() ([]byte, error) {
 		return nil, nil
 	}
 	t.changed = false
-	return json.Marshal(savedFile{slices.DeleteFunc(slices.Clone(t.records), func(r *record) bool { return !r.Confirmed }), t.pending})
+	return json.Marshal(savedFile{slices.DeleteFunc(slices.Clone(t.records), func(r *record) bool { return !r.Confirmed }), t.pending, t.enabled})
 }
 
 // SaveFailed makes the next Save return the state again.
@@ -160,6 +163,7 @@ func (t *Tracker) Observe(s *api.Status, runs map[string]uint64) {
 	t.observeRestarts(s, runs)
 	if s.Cluster.NotAdmitted == "" {
 		t.observeServices(s)
+		t.noteEnabled(s)
 	}
 	t.measureOutages(s.At.Time)
 	for _, r := range t.records {
@@ -281,6 +285,9 @@ func (t *Tracker) observeRestarts(s *api.Status, runs map[string]uint64) {
 		if t.runs[m.NodeID] = run; before == 0 {
 			continue
 		}
+		if m.Role == "node" { // its previous run was up together with this one
+			t.interrupted = nil
+		}
 		r := t.recent(memberCause(m), m.Name, now, sameFault)
 		if r == nil && inMaintenance(s, m) {
 			continue
@@ -332,7 +339,7 @@ func (t *Tracker) observeServices(s *api.Status) {
 		case o.isOpen() && fine:
 			t.recover(k.latest, o, v, clients, now)
 		case o.isOpen():
-			if o.Clients = clients; v.Note != "" && !InTransit(v) && k.latest.Cause != api.CauseSite {
+			if o.Clients = clients; v.Note != "" && !InTransit(v) && !o.Sites && k.latest.Cause != api.CauseSite {
 				o.Note = clip(v.Note)
 			}
 			if v.State == api.StateFailed {
@@ -356,9 +363,8 @@ func (t *Tracker) observeServices(s *api.Status) {
 // recover ends an outage. A service that was only out of sight, and has not moved, had none as far as is known.
 func (t *Tracker) recover(r *record, o *outage, v *api.Service, clients api.Clients, now time.Time) {
 	r.progress, t.changed = now, t.changed || r.Confirmed
-	if o.Clients == api.ClientsUnknown && o.Decision == "" && o.Earlier == 0 && v.Epoch == o.Epoch {
-		r.Services = slices.DeleteFunc(r.Services, func(other *outage) bool { return other == o })
-		delete(r.byService, o.Name)
+	if !r.Blackout && o.Clients == api.ClientsUnknown && o.Decision == "" && o.Earlier == 0 && v.Epoch == o.Epoch {
+		r.forget(o.Name)
 		return
 	}
 	o.Until, o.Clients = now, clients
@@ -377,6 +383,8 @@ func (t *Tracker) attribute(s *api.Status, v *api.Service, k *known, clients api
 		}
 	case isUnreachable(s.Member(node)):
 		r = t.persisting(api.CauseNode, node)
+	case mayServeRemotely(v):
+		r = t.persisting(api.CauseSite, v.Remote.Site)
 	}
 	if first := awaited(s, v); r == nil && first != nil && t.service(first.Name).latest.outageOf(first.Name).isOpen() {
 		r = t.service(first.Name).latest

@@ -265,7 +265,7 @@ func TestALostSiteKeepsTheLossOfItsFailover(t *testing.T) {
 	v.LastMove = &api.LastMove{}
 	w.move(v, Planned, "b", time.Second)
 	w.pass(2 * time.Second)
-	equal(t, "after the failover", w.only().Summary+" "+w.only().Lost, "s1 failed over to b. s1 was down for about 11 s. Data lost: at most the last 2s of writes at paris.")
+	equal(t, "after the failover", w.only().Summary+" "+w.only().Lost, "s1 failed over to b. s1 was down for about 11 s, or less if paris served clients while it was unreachable. Data lost: at most the last 2s of writes at paris.")
 }
 
 func TestAFlappingAlarmAndALongHistoryAreBounded(t *testing.T) {

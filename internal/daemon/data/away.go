@@ -167,7 +167,7 @@ func (v *Copy) Standing(ctx context.Context) Standing {
 		s.WhyNot, s.Unreached = "", cmp.Or(st.Failed, s.Unreached)
 	}
 	if s.Distrusted = st.Distrusted != ""; s.Distrusted {
-		s.Unreached = "its replica starts only with hanode force, because " + st.Distrusted
+		s.Unreached = "its replica is not trusted, because " + st.Distrusted
 	}
 	if s.InRepair = st.Inconsistent != ""; st.Preserved != nil {
 		s.Pos, s.Following = *st.Preserved, false

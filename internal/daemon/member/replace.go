@@ -18,7 +18,7 @@ func mayReplace(c *decide.Core, name string) error {
 	}
 	for i := range st.Services {
 		if s := &st.Services[i]; s.Lock.Data && s.Lock.Epoch > 0 && s.Lock.InSync == cluster.SetOf(old.No) {
-			return fmt.Errorf("the old %s is running and is the only in-sync replica of %s. Wait until another replica is in sync, or run: hanode member remove %[1]s", name, s.Name)
+			return fmt.Errorf("the old %s is running and is the only in-sync replica of %s. Wait until hanode status shows that another replica is in sync", name, s.Name)
 		}
 	}
 	return nil

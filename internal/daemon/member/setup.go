@@ -328,7 +328,7 @@ func (m *Member) authorize(ctx context.Context, r link.JoinRequest) error {
 				err = mayReplace(c, t.Replace)
 			}
 			if have := st.GuestByName(r.Name); err == nil && have != nil && have.ID != r.ID {
-				err = fmt.Errorf("the cluster already has a remote node named %s from site %s; choose a different name or, if that node no longer exists, run this in that cluster: hanode site remove %[2]s --guest %[1]s", r.Name, have.Site)
+				err = fmt.Errorf("the cluster already has a remote node named %s from site %s; choose a different name or, if that node no longer exists, run this in that cluster: hanode site remove %[2]s --remote %[1]s", r.Name, have.Site)
 			}
 		}
 	})

@@ -130,6 +130,19 @@ func (m *SiteMove) unfedHeir(service string, all survey.Views, asked time.Time, 
 	return nil, commit.Passing(m.refuse(why, do), "the volume server to restart", commit.PassesWithin)
 }
 
+// WouldRefuse returns the refusal of a switchover of a service that is down, judging by one survey. u is its unit.
+func (sm *SiteMover) WouldRefuse(r api.SiteMoveRequest, s *snapshot.Shared, u survey.Unit, all survey.Views) (err error) {
+	r.Plan = true
+	m := &SiteMove{SiteMover: sm, verb: "switchover", r: r, s: s, began: sm.clock.Now()}
+	m.Unit = u.Where(func(s *snapshot.Shared) bool { return s.State != api.SiteAway })
+	if s.Group != "" {
+		_, err = m.groupHeirs(all, m.began, 0)
+	} else if s.Active == "" {
+		_, err = m.unfedHeir(s.Name, all, m.began, "")
+	}
+	return err
+}
+
 // compareAgain checks an unfed heir after the log has barred further Grants: the service may have run
 // since the heir was chosen.
 func (m *SiteMove) compareAgain(ctx context.Context, node string) (handed, error) {

@@ -199,6 +199,10 @@ func (m *SiteMover) started(ctx context.Context, d *state.Decision, w *settling,
 	if err != nil {
 		return nil, err
 	}
+	if declared := d.Kind == "site-claim" || d.Kind == "site-failover"; declared && now.State != api.StateActive {
+		return nil, &api.Error{Code: api.CodeFailed, Why: now.Note, What: fmt.Sprintf("%s now owns %s, but the service is not running", d.To, d.Service),
+			Do: "hanode status " + d.Service + " shows the next step"}
+	}
 	if now.State != api.StateActive {
 		return nil, &api.Error{Code: api.CodeFailed, Why: now.Note,
 			What: fmt.Sprintf("%s has moved to %s but is not running there", d.Service, d.To),

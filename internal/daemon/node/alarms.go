@@ -138,6 +138,9 @@ func (n *Node) noteMove(cmd *state.Command, o state.Outcome) {
 			}
 		}
 	}
+	if cmd.Join != nil {
+		n.incidents.Joined(n.m.StateNow(), cmd)
+	}
 	if !n.admitted.Load() { // the log replays what happened before this run
 		return
 	}

@@ -172,7 +172,7 @@ func downAlarm(sv *api.Service, clients api.Clients, look decide.Look) (text, re
 		return downText(sv, clients, look.Awaits)
 	}
 	return fmt.Sprintf("%s is down and its failover needs confirmation. %s could not be powered off, and may still be running and using the service's shared resources", sv.Name, look.Unfenced),
-		fmt.Sprintf("power %[1]s off manually, and only then run hanode fence confirm %[1]s", look.Unfenced)
+		fmt.Sprintf("power %s off manually, and only then run %s", look.Unfenced, api.OpFenceConfirm.Command(api.FenceRequest{Node: look.Unfenced}))
 }
 
 // downText says that a service is down, and what to do. Whoever is woken by it learns first whether the cluster waits for his word, for then nothing

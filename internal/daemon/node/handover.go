@@ -9,6 +9,7 @@ import (
 
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/service"
+	"github.com/hanode/hanode/internal/api/incident"
 	"github.com/hanode/hanode/internal/daemon/member"
 )
 
@@ -20,6 +21,7 @@ const followTime = time.Second
 
 // handOver gives every service that is active here to another node, as far as one can take it, before the daemon ends.
 func (n *Node) handOver() {
+	n.incidents.With((*incident.Tracker).Stopping)
 	stops := n.stopsWithin()
 	within := handOverTime + stops
 	if slices.ContainsFunc(n.list(), func(s *hosted) bool { return s.vol != nil && s.IsActive() }) {

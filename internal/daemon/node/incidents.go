@@ -22,19 +22,30 @@ func (n *Node) openIncidents() *status.Incidents {
 
 // noteDecision passes the moves of services to the incidents, and then the time until each was ready. It runs on the loop.
 func (n *Node) noteDecision(cmd *state.Command, o state.Outcome) {
-	d := cmd.Decision
+	n.noteServiceDecision(cmd, cmd.Decision, o)
+	if cmd.Ticket == nil {
+		return
+	}
+	for _, part := range cmd.Ticket.With {
+		if s := n.m.StateNow().ServiceByName(part.Service); s != nil {
+			n.noteServiceDecision(cmd, part.Decision, state.Outcome{Decision: s.SiteMove.Decision})
+		}
+	}
+}
+
+func (n *Node) noteServiceDecision(cmd *state.Command, d *state.Decision, o state.Outcome) {
 	switch {
 	case d == nil:
 	case d.ID != 0:
 		if d.ReadyMs > 0 {
 			n.incidents.Ready(api.DecisionID(d.ID), time.Duration(d.ReadyMs)*time.Millisecond)
 		}
-	case cmd.Grant != nil || cmd.Force != nil || d.Kind == "site-failover":
+	case cmd.Grant != nil || cmd.Force != nil || reasonOf(d) == incident.SiteLost:
 		zero := time.UnixMilli(min(cmd.At, time.Now().UnixMilli()))
 		if len(d.Steps) > 0 { // the last step was taken when the command was proposed
 			zero = zero.Add(-time.Duration(d.Steps[len(d.Steps)-1].Us) * time.Microsecond)
 		}
-		m := incident.Move{Service: d.Service, From: d.From, To: d.To, Reason: reasonOf(d), Decision: api.DecisionID(o.Decision), Zero: zero, Sentence: d.Sentence, Lost: d.Lost}
+		m := incident.Move{Service: d.Service, From: d.From, To: d.To, Reason: reasonOf(d), Decision: api.DecisionID(o.Decision), Zero: zero, Forced: cmd.Force != nil, Sentence: d.Sentence, Lost: d.Lost}
 		if spec := n.m.StateNow().Compiled(); spec != nil {
 			m.Lost = claim.RecordedLoss(d.Lost, spec.Service(d.Service))
 		}
@@ -48,7 +59,7 @@ func (n *Node) noteDecision(cmd *state.Command, o state.Outcome) {
 
 func reasonOf(d *state.Decision) incident.Reason {
 	switch {
-	case d.Kind == "site-failover":
+	case d.Kind == "site-failover", (d.Kind == "site-switchover" || d.Kind == "site-failback") && d.Values["possible_loss_ms"] != "":
 		return incident.SiteLost
 	case !unplanned(d):
 		return incident.Planned

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"slices"
@@ -86,10 +87,16 @@ func (n *Node) raiseSiteAlarms(shared []state.Service, before map[string]time.Ti
 		since[trouble] = cmp.Or(before[trouble], time.Now())
 		return time.Since(since[trouble]) >= siteLasts
 	}
+	var st *state.State
+	if len(shared) > 0 {
+		st = n.m.Snapshot().State()
+	}
 	for _, s := range shared {
 		other, t := s.Lock.Ticket.Other, n.tickets.Standing(s.Name)
 		v, away := n.sites.Visit(other), s.Lock.Ticket.Elsewhere()
 		silent, there := time.Since(v.Heard) > siteLasts/2, v.Told.Block(s.Name)
+		spec := st.Compiled().Service(s.Name)
+		replicates := !away && spec != nil && spec.OtherSite() == other
 		switch {
 		case away && slices.Contains(v.RolledBack, s.Name) && there == nil:
 			look.raise(alarm.SiteRolledBackBeforeService, s.Name, other)
@@ -102,6 +109,10 @@ func (n *Node) raiseSiteAlarms(shared []state.Service, before map[string]time.Ti
 			look.raise(alarm.SiteNotLinked, other, n.dir.Identity.Name, unlink)
 		case silent && away && lasts("lost/"+s.Name):
 			look.raise(alarm.SiteLost, s.Name, other+" owns it and is unreachable: "+cmp.Or(t.NoTakeover, "the site or the WAN link is down"), other)
+		case replicates && !st.Linked(other) && lasts("silent/"+other):
+			look.raise(alarm.SiteUnlinked, other, api.HowToRelink(n.sites.Own(), other))
+		case replicates && !silent && t.Waits == "" && (there == nil || !bytes.Contains(st.Spec.Source, []byte(there.Text))) && lasts("spec/"+s.Name):
+			look.raise(alarm.SiteSpecNotCopied, s.Name, other)
 		case silent && !away && lasts("silent/"+other):
 			look.raise(alarm.SiteSilent, other)
 		case !silent && away && (there == nil || !there.Held) && lasts("lost/"+s.Name):
@@ -111,12 +122,10 @@ func (n *Node) raiseSiteAlarms(shared []state.Service, before map[string]time.Ti
 			look.raise(alarm.SiteManual, s.Name, t.NotAutomatic)
 		}
 	}
-	for _, a := range n.standing() {
-		if a.Code == alarm.SiteSpec.Code && n.sites.Visit(a.Object).Site == "" {
-			n.clear(alarm.SiteSpec, a.Object)
-		}
+	for _, v := range n.sites.Visits() {
+		look.keep(alarm.SiteSpec, v.Site) // copySpecs clears it
 	}
-	look.clearOthers(alarm.SiteLost, alarm.SiteSilent, alarm.SiteManual, alarm.SiteRolledBack)
+	look.clearOthers(alarm.SiteSpec, alarm.SiteLost, alarm.SiteSilent, alarm.SiteManual, alarm.SiteRolledBack)
 	return since
 }
 

@@ -39,7 +39,7 @@ func operationsAfter(log *state.State, event uint64, now time.Time) (out []incid
 		case e.Kind == "drained" || e.Kind == "undrained":
 			op.Member, op.Disruptive = e.Object, e.Kind == "drained"
 		case slices.Contains([]string{"member-added", "member-removed", "recovered"}, e.Kind):
-		case slices.Contains([]string{"move-requested", "rewind-requested", "avoid", "check-pause", "check-resume"}, e.Kind),
+		case slices.Contains([]string{"move-requested", "rewind-requested", "avoid", "check-pause", "check-resume", "site-leaving", "site-taken", "site-lost"}, e.Kind),
 			family == "service" && e.Kind != "service-hold", family == "volume":
 			op.Services = []string{e.Object}
 		default:

@@ -43,8 +43,9 @@ func AcksOf(st *state.State) (out []incident.Ack) {
 
 // Incidents keeps this node's record of incidents, in memory and in the state directory. Nothing is decided by it.
 type Incidents struct {
-	cfg  IncidentsConfig
-	path string
+	cfg     IncidentsConfig
+	path    string
+	started time.Time
 
 	queueMu sync.Mutex // the loop takes only this lock, which is never held for long
 	queue   []func(*incident.Tracker)
@@ -58,7 +59,7 @@ type Incidents struct {
 
 // OpenIncidents reads what the previous run has saved.
 func OpenIncidents(cfg IncidentsConfig) *Incidents {
-	in := &Incidents{cfg: cfg, path: filepath.Join(cfg.Dir, "incidents.json")}
+	in := &Incidents{cfg: cfg, started: time.Now(), path: filepath.Join(cfg.Dir, "incidents.json")}
 	saved, readErr := os.ReadFile(in.path)
 	var err error
 	if in.tracker, err = incident.NewTracker(cfg.Self, saved); err != nil || readErr != nil && !errors.Is(readErr, fs.ErrNotExist) {
@@ -72,6 +73,22 @@ func OpenIncidents(cfg IncidentsConfig) *Incidents {
 func (in *Incidents) Moved(m incident.Move) {
 	now := time.Now()
 	in.enqueue(func(t *incident.Tracker) { t.Moved(m, now) })
+}
+
+// Joined queues the admission of a member, unless the log is replaying it. It may be called on the loop.
+func (in *Incidents) Joined(st *state.State, cmd *state.Command) {
+	m := st.MemberByID(cmd.Join.ID)
+	if m == nil || cmd.At < in.started.UnixMilli() {
+		return
+	}
+	var nodes []string
+	for i := range st.Members {
+		if n := &st.Members[i]; !n.Removed && n.Role == cluster.RoleNode {
+			nodes = append(nodes, n.Name)
+		}
+	}
+	name, now := m.Name, time.Now()
+	in.enqueue(func(t *incident.Tracker) { t.Joined(name, nodes, in.started, now) })
 }
 
 // Ready queues the result of a move. It may be called on the loop.

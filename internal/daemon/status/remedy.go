@@ -3,6 +3,7 @@ package status
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -32,6 +33,9 @@ func (b *Reporter) addLastResorts(ctx context.Context, st *api.Status, sites map
 	for i := range st.Services {
 		v := &st.Services[i]
 		o, e := outages[v.Name], sites[v.Name]
+		if v.Remedy == nil && v.Protection == api.Down && e != nil && e.service != nil && e.service.Refused != "" && !e.dependsOnThisSite() {
+			v.Note = strings.TrimPrefix(v.Note+"; "+e.service.Refused, "; ")
+		}
 		if v.Remedy != nil || o == nil || !o.stuck() || !e.dependsOnThisSite() {
 			continue
 		}

@@ -137,7 +137,7 @@ func (k *Keeper) TakeAll(ctx context.Context, parts []Part) (uint64, error) {
 		case v.Holds(), v.Phase == ticket.Blank && b.Released == nil:
 			return 0, v.wrongPhase()
 		case v.active != "":
-			return 0, refuse("start that node, or remove it: hanode member remove "+v.active, "%s was the last active node of %s at this site and has not confirmed that it stopped", v.active, v.name)
+			return 0, refuse("start that node; if it is permanently lost, "+seeStatus, "%s was the last active node of %s at this site and has not confirmed that it stopped", v.active, v.name)
 		}
 	}
 	if declared {

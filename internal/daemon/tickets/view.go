@@ -150,15 +150,14 @@ func (k *Keeper) Standing(service string) Standing {
 }
 
 func (v *view) waits() string {
-	claim := fmt.Sprintf("if %s is powered off, run: hanode site claim %s", v.Other, v.name)
 	switch {
 	case v.Phase != ticket.Here:
 	case !v.Allows(v.agent.Self.Node) && v.agent.Site.Lately(v.now):
 		return fmt.Sprintf("%s is reachable but has not confirmed that %s is stopped there; it may have no quorum, or its last active node may be down. Check hanode status at that site", v.Other, v.name)
 	case !v.Allows(v.agent.Self.Node):
-		return fmt.Sprintf("%s may have taken over %s while this site was down, and this cannot be ruled out yet; %s", v.Other, v.name, claim)
+		return fmt.Sprintf("%s may have taken over %s while this site was down, and this cannot be ruled out yet", v.Other, v.name)
 	case v.now >= v.agent.Deadline(&v.Record):
-		return fmt.Sprintf("the arbiter did not renew the ticket within site_timeout, so %s may have taken over %s; %s", v.Other, v.name, claim)
+		return fmt.Sprintf("the arbiter did not renew the ticket within site_timeout, so %s may have taken over %s", v.Other, v.name)
 	}
 	return ""
 }

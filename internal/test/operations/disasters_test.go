@@ -71,6 +71,7 @@ func TestTheArbiterLetsTheOtherSiteTakeOver(t *testing.T) {
 		e.Isolate(e.paris...)
 		e.awaitRunning("db", "x")
 		expect(e, e.x, api.OpDecisions, 0, "kind=site-failover")
+		e.awaitStatus(e.a, "headline.level=crit", "headline.impact~may be running at the other site", "services[db].remedy.text~arbiter must be powered off")
 		e.Heal()
 		e.awaitStatus(e.a, "services[db].state=away", "services[db].site=lyon")
 	})
@@ -80,9 +81,10 @@ func TestALostArbiterIsReported(t *testing.T) {
 	scenario(t, steps{linked, arbitrated, shared(automatic...)}, func(e *env) {
 		e.Kill(e.arbiter)
 		e.awaitStatus(e.x, "alarms[site-manual].text~arbiter")
+		e.awaitStatus(e.a, "services[db].protection=degraded", "services[db].protection_reasons=site-manual")
 		e.equal("starts", e.sequence("start"), "db@a")
 		e.arbiter.Start()
-		e.awaitStatus(e.x, "!alarms.code=site-manual")
+		e.awaitStatus(e.x, "!alarms.code=site-manual", "services[db].protection=protected")
 	})
 }
 

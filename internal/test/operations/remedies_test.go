@@ -68,6 +68,9 @@ func TestTheRemedyPrefersAnIntactRemoteReplica(t *testing.T) {
 		e.followStatus(e.a, "hanode site switchover db --to lyon --accept-loss")
 		e.awaitRunning("db", "x")
 		e.awaitFile(e.x, "kept")
+		for _, m := range []*bubble.Machine{e.a, e.x} {
+			await(e, m, api.OpIncidents, api.IncidentQuery{Full: true}, "services[db].note~accepted that x may be missing", "lost~Data lost", "!down=1", "!actions~hanode failback")
+		}
 	})
 }
 

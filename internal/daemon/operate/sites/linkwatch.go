@@ -140,7 +140,8 @@ func (b *Handlers) whySilent(v *site.Visit, node string) string {
 		if n.Name == node && len(n.Addrs) > 0 && b.links.portOpen(node, n.Addrs) {
 			host, _, _ := net.SplitHostPort(n.Addrs[0])
 			return fmt.Sprintf("%s accepts TCP connections but sends no data, so it is probably not powered off. "+
-				"Its daemon may be hung, or the WAN link may be dropping large packets. Check the MTU: ping -M do -s 1472 %s", node, host)
+				"If its cluster was recovered or restored, hanode status there shows how to link the sites again. "+
+				"Otherwise its daemon may be hung, or the WAN link may be dropping large packets. Check the MTU: ping -M do -s 1472 %s", node, host)
 		}
 	}
 	return ""

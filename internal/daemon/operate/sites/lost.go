@@ -331,6 +331,11 @@ func (d *declaration) claim(ctx context.Context) (*api.Outcome, error) {
 	} else {
 		plan.Warnings = append(plan.Warnings, "if "+getCode)
 	}
+	for _, m := range d.unit {
+		if why := whyClaimIsNotEnough(m.SiteService); why != "" {
+			plan.Warnings = append(plan.Warnings, why)
+		}
+	}
 	if d.r.Plan {
 		return &api.Outcome{Service: s.Name, Plan: d.Commits.Based(plan)}, nil
 	}

@@ -38,7 +38,7 @@ func remedyFor(s survey.Views, sv *snapshot.Shared, v *api.SiteService, f peerFa
 	case silent && by != "" && ago < peers.SilentAfter:
 		return nil
 	case silent && sv.State == api.SiteAway:
-		return failoverRemedy(s, sv, v, f, "If "+sv.Holder+" is lost, make sure that all its nodes are powered off.")
+		return failoverRemedy(s, sv, v, f, ifLost(sv.Holder))
 	case forgotten(s, sv, f):
 		manual := &api.SiteService{}
 		return failoverRemedy(s, sv, manual, f, fmt.Sprintf("%s no longer knows %s, as after a restore from an older backup or snapshot. "+
@@ -58,6 +58,10 @@ func remedyFor(s survey.Views, sv *snapshot.Shared, v *api.SiteService, f peerFa
 	return withWarnings(s, sv, wayForward(s, sv))
 }
 
+func ifLost(site string) string {
+	return "If " + site + " is lost, make sure that all its nodes are powered off."
+}
+
 // forgotten reports whether the site that owns a service answers, and does not have the service.
 func forgotten(s survey.Views, sv *snapshot.Shared, f peerFacts) bool {
 	nodes := s.NodesAt(sv.Peer)
@@ -74,6 +78,8 @@ func withWarnings(s survey.Views, sv *snapshot.Shared, r *api.Remedy) *api.Remed
 	}
 	if holder, found := s.HolderView(sv); found && r.CanLoseData && len(holder.Lock.Unlisted) > 0 {
 		r.Text = fmt.Sprintf("First add %s to the nodes of %s again (hanode spec edit), because its replica was in sync. As a last resort: %s", holder.Lock.Unlisted[0], sv.Name, r.Text)
+	} else if l := holder.Lock; found && r.CanLoseData && r.Is(api.OpSiteSwitchover.Operation) && l.LastActive != "" && !l.LastActiveUp {
+		r.Text = fmt.Sprintf("First try to start %s, which was active and may have newer writes. As a last resort: %s", l.LastActive, r.Text)
 	}
 	used := s.CopyOf(r.Node, sv.Name, r.Node)
 	for _, k := range s.Spares(sv) {
@@ -90,6 +96,9 @@ func whileUnconfirmed(s survey.Views, sv *snapshot.Shared, v *api.SiteService, f
 	if !hasQuorum(s, sv.Other) {
 		r := declare(api.OpSiteClaim, sv, v.Serving.Node, sv.Holder, sv.Other, f)
 		r.Text = fmt.Sprintf("If %s cannot be brought back, make sure that all its nodes are powered off. Then start %s at %s. If %[1]s has run the service in the meantime, those writes will be missing.", sv.Other, sv.Name, sv.Holder)
+		if why := whyClaimIsNotEnough(s.ServiceOf(r.Node, sv.Name)); why != "" {
+			r.Text += " However, " + why + "."
+		}
 		return r
 	}
 	heir, _ := s.Taker(sv, true)
@@ -99,6 +108,15 @@ func whileUnconfirmed(s survey.Views, sv *snapshot.Shared, v *api.SiteService, f
 	r := remedyOn(heir, true, api.OpSiteSwitchover.Command(api.SiteMoveRequest{Service: sv.Name, To: sv.Other, AcceptLoss: true}))
 	r.Text = sv.Holder + " was restored to an earlier state. " + r.Text
 	return r
+}
+
+// whyClaimIsNotEnough warns if the owning site has no node that could start a service. Otherwise it returns "".
+func whyClaimIsNotEnough(v api.SiteService) string {
+	if v.Lock == nil || v.Lock.Resting || len(v.Lock.Candidates) > 0 {
+		return ""
+	}
+	return fmt.Sprintf("no reachable node at %s is known to be in sync for %s, so the claim alone will not start it. "+
+		"Start the unreachable nodes, or follow hanode status after the claim", v.Holder, v.Name)
 }
 
 // hasQuorum says whether a node of a site has answered and has not been without quorum for long.

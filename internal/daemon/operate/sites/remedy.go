@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
@@ -101,11 +102,51 @@ func remedyOn(k *api.SiteCopy, canLose bool, c api.Command) *api.Remedy {
 	return r
 }
 
-// whyRefused runs the checks of the handler for a forced failover or a site failover that this site would carry out.
+// addRemedy gives the outlook of a service its remedy, or a note that says why that command would be refused.
+func (b *Handlers) addRemedy(s survey.Views, shared []snapshot.Shared, sv *snapshot.Shared, v *api.SiteService) {
+	r := remedyFor(s, sv, v, b.peerFactsOf(sv))
+	if away := survey.UnitOf(shared, sv).In(api.SiteAway); r.Is(api.OpSiteClaim.Operation) && r.Site != sv.Peer && len(away) > 0 {
+		sv = away[0] // a claim of a divided group is refused, and a failover covers all of it (A2)
+		r = failoverRemedy(s, sv, new(api.SiteService), b.peerFactsOf(sv), ifLost(sv.Peer))
+	}
+	if r == nil {
+		return
+	}
+	if err := b.whyRefused(s, shared, sv, r); err != nil {
+		v.Refused = "it cannot be started on " + r.Node + " yet, because " + api.AsError(err).Why
+		v.Notes = append(v.Notes, v.Refused)
+		return
+	}
+	if slices.Contains(r.VerifyOff, arbiterParty) {
+		r.Text += " The arbiter must be powered off too."
+	}
+	if v.Remedy = r; slices.Contains(r.VerifyOff, sv.Peer) && sv.Remote.Site != "" && len(b.Sites.GuestsFrom(sv.Peer)) == 0 {
+		r.Text = fmt.Sprintf("The sites are not linked. If %s is running and has its data, link them again: %s. %s", sv.Peer, api.HowToRelink(b.Sites.Own(), sv.Peer), r.Text)
+	}
+}
+
+// whySwitchoverRefused compares the specs of both sites. At the owning site, it also chooses the replicas as the move would.
+func (b *Handlers) whySwitchoverRefused(s survey.Views, u survey.Unit, sv *snapshot.Shared, r *api.Remedy) error {
+	told := b.Sites.Visit(sv.Peer).Told
+	for _, m := range u {
+		if k := told.Block(m.Name); k != nil && !b.peerFactsOf(m).rolledBack && !strings.Contains(b.specText(), k.Text) {
+			return api.Refusal("site switchover refused", m.Other+" has not accepted the latest spec of "+m.Name, "hanode alarm list")
+		}
+	}
+	if sv.State == api.SiteAway {
+		return nil
+	}
+	c, _ := r.Operation()
+	return b.mover.WouldRefuse(c.Request.(api.SiteMoveRequest), sv, u, s)
+}
+
+// whyRefused runs the checks of the handler for a forced failover or a site move that this site would carry out.
 func (b *Handlers) whyRefused(s survey.Views, shared []snapshot.Shared, sv *snapshot.Shared, r *api.Remedy) error {
 	switch away := sv.State == api.SiteAway; {
 	case !away && r.Is(api.OpForce.Operation):
 		return admit.ForceRemedy(b.Cluster.Detail(sv.Name), loss.Inventory{}, r) // the survey has examined the replica
+	case r.Is(api.OpSiteSwitchover.Operation):
+		return b.whySwitchoverRefused(s, survey.UnitOf(shared, sv), sv, r)
 	case away && r.Is(api.OpSiteFailover.Operation) && r.Site != sv.Peer:
 		left := maps.Clone(s)
 		maps.DeleteFunc(left, func(_ string, view *api.SiteStatus) bool { return slices.Contains(r.VerifyOff, view.Site) })

@@ -229,10 +229,7 @@ func (b *Handlers) bothSitesFor(ctx context.Context, claimant ticket.RunID) *api
 	for _, s := range shared {
 		out.Copies = append(out.Copies, all.Spares(&s)...)
 		v := outlookOf(all, &s, time.Since(b.Sites.Visit(s.Peer).Heard))
-		v.Remedy = remedyFor(all, &s, &v, b.peerFactsOf(&s))
-		if err := b.whyRefused(all, shared, &s, v.Remedy); err != nil {
-			v.Remedy, v.Notes = nil, append(v.Notes, "it cannot be started on "+v.Remedy.Node+" yet, because "+api.AsError(err).Why)
-		}
+		b.addRemedy(all, shared, &s, &v)
 		out.Services = append(out.Services, v)
 		if next := nextFor(all, &s); next != "" && !slices.Contains(out.Next, next) {
 			out.Next = append(out.Next, next)

@@ -80,7 +80,7 @@ func (b *Handlers) Recover(ctx context.Context, r api.RecoverRequest, _ api.Prog
 		}
 		if s.Lock.Data {
 			withData = append(withData, s.Name)
-			held += map[bool]string{true: ", in sync here", false: ", NOT in sync here"}[s.Lock.InSync.Has(self.No)]
+			held += map[bool]string{true: ", in sync here at that time", false: ", NOT in sync here"}[s.Lock.InSync.Has(self.No)]
 		}
 		services = append(services, s.Name+" ("+held+")")
 	}
@@ -136,8 +136,8 @@ func (b *Handlers) MayRecover() bool {
 // relinkNotes tell the operator to restore each link, because another site does not know the new cluster.
 func relinkNotes(st *state.State) (notes []string) {
 	for _, g := range st.Guests {
-		note := fmt.Sprintf("recover breaks the link with %s, and shared services stay down until it is restored. "+
-			"Afterwards, run hanode site remove at both sites, then hanode site invite %[1]s here and hanode site join there", g.Site)
+		note := fmt.Sprintf("recover breaks the link with %s, and shared services stay down until it is restored. Afterwards, %s",
+			g.Site, api.HowToRelink(membership.SiteOf(st), g.Site))
 		if !slices.Contains(notes, note) {
 			notes = append(notes, note)
 		}

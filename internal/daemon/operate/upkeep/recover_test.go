@@ -41,10 +41,10 @@ func TestRecoverForksOnlyAClusterWhoseOtherMembersAreOff(t *testing.T) {
 	keep("a", "b", "w", "z")("unknown member", nil, "error(usage) z is not one of the other members (b, w)", noEffect)
 
 	when := keep("a", "b", "w")
-	when("confirmed", nil, "cluster f00d. Note: recover breaks the link with lyon", "!there. Note:", "!At risk",
+	when("confirmed", nil, "cluster f00d. Note: recover breaks the link with lyon", "!at lyon. Note:", "!At risk",
 		"calls:[Recover([b w] alice) End(true)]",
 		"hanode join --token TOKEN --name b", "hanode-witness join --token TOKEN --name w")
-	when("plan", dryRun, "AgeMs:1h0m0s", "db (last active on a, in sync here)", noEffect)
+	when("plan", dryRun, "AgeMs:1h0m0s", "db (last active on a, in sync here at that time)", noEffect)
 	when("plan with a service away", func(r *rig) { dryRun(r); r.MoveAway("db") }, "db (owned by site lyon)")
 	when("newer remote replica", func(r *rig) {
 		for i, node := range []string{"a", "x"} {
