@@ -79,6 +79,7 @@ func (c *Core) facts(v *service) *plan.Service {
 	}
 	if r, ok := v.released[s.Lock.Epoch]; ok {
 		out.Released, out.Target, out.Kind, out.Why, out.By = true, r.To, r.What, r.Why, r.By
+		out.Follows = c.followedMove(s, out)
 	}
 	rewindFacts(s.Rewind, out)
 	out.Siblings = c.siblings(v)
@@ -317,6 +318,9 @@ func (c *Core) grant(v *service, m *move) {
 	}
 	if r, ok := v.released[s.Lock.Epoch]; ok {
 		dec.Reason = r.Reason
+		if f := c.facts(v).Follows; f != nil && dec.From != dec.To {
+			dec.Reason = f.Reason
+		}
 	}
 	cmd := &state.Command{Who: d.By, Grant: &state.Grant{Grant: g, Service: v.no, Automatic: d.Automatic}, Decision: dec}
 	c.propose(cmd, func(c *Core, o state.Outcome, err error) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/plan"
 )
 
@@ -101,6 +102,24 @@ func (c *Core) giveWay(view *plan.View, v *service) bool {
 	}
 	c.moveAway(v, o)
 	return true
+}
+
+// followedMove returns the planned move of a required service that has made the active node release a service, or nil.
+func (c *Core) followedMove(s *state.Service, f *plan.Service) *plan.PlannedMove {
+	if f.Spec == nil || f.By != "policy" || f.Kind == "drain" {
+		return nil
+	}
+	for _, name := range f.Spec.Requires {
+		required := c.st.ServiceByName(name)
+		if required == nil || required.LastMove <= s.LastMove {
+			continue
+		}
+		d := c.st.Decision(required.LastMove)
+		if d != nil && d.From == c.st.MemberName(s.Lock.Holder.Node) && (d.Kind == "switchover" || d.Kind == "drain" || d.Kind == "failback") {
+			return &plan.PlannedMove{Service: name, Kind: d.Kind, By: d.OrderedBy, Reason: d.Reason}
+		}
+	}
+	return nil
 }
 
 // coming notes a move that has just begun, for the decisions on the others.

@@ -58,6 +58,9 @@ func (v *View) Outlook(s *Service) Outlook {
 		o.Fate, o.Text = FateHeld, "held: failover limit reached"
 	case next == nil || !v.carries(next, active):
 		o.Fate, o.Text = FateDown, "DOWN until "+v.name(active)+" returns"
+		if m := v.drainedReplica(s); m != nil {
+			o.Text = "DOWN until " + m.Name + " is undrained"
+		}
 	case d.Hold:
 		o.Fate, o.Spent, o.Text = FateHeld, true, fmt.Sprintf("held: %d recent failovers", s.Moves)
 		o.Reasons = append(o.Reasons, "held")
@@ -89,6 +92,21 @@ func (v *View) Outlook(s *Service) Outlook {
 		o.Protected, o.Reasons = false, append(o.Reasons, "standby-behind")
 	}
 	return o
+}
+
+// drainedReplica returns a drained standby that is in sync, or nil. After a reboot, the active node could not resume without it.
+func (v *View) drainedReplica(s *Service) *Member {
+	active := s.Lock.Holder.Node
+	for _, name := range s.Spec.Nodes {
+		if m := v.byName(name); m != nil && m.Drained && m.No != active && s.Lock.Data && v.carries(m, active) {
+			undrained := *m
+			undrained.Drained = false
+			if why, _ := v.rank(s, &undrained, name, 0); why == "" {
+				return m
+			}
+		}
+	}
+	return nil
 }
 
 func (v *View) candidate(s *Service, next *Member) (o Outlook) {

@@ -69,6 +69,8 @@ type Service struct {
 	Why      string                      // the releasing side's reason
 	By       string                      // who ordered it
 
+	Follows *PlannedMove // of a required service, which has caused the Release; nil: none
+
 	AwaitTarget bool // Target cannot take over now, but the leader is still waiting for it
 
 	Lag       map[cluster.MemberNo]int64 // bytes that each other copy of the data lacks, on the active
@@ -195,7 +197,7 @@ func (v *View) Decide(s *Service) Verdict {
 		}
 		return Verdict{Blocked: true, Sentence: v.asks(s)}
 	}
-	automatic := s.hasRun() && !(planned && (s.By != "policy" || s.Kind != "failover")) && !s.Approved
+	automatic := s.hasRun() && !(planned && (s.By != "policy" || s.Kind != "failover")) && !s.Approved && s.Follows == nil
 	if s.AwaitTarget { // without Awaited, which would reserve a node that the service may not use
 		return Verdict{Sentence: "waiting for the target of the move: " + v.ExcludesTarget(s)}
 	}
@@ -232,6 +234,10 @@ func (v *View) Decide(s *Service) Verdict {
 	v.tell(&out, s, holder, to)
 	if s.Released && s.By != "" {
 		out.By = s.By
+	}
+	if f := s.Follows; f != nil && to.No != h.Node {
+		out.Kind, out.By, out.GaveUp = f.Kind, f.By, false
+		out.Sentence = fmt.Sprintf("%s took over from %s because %s requires %s, which was moved by a %s", to.Name, v.name(h.Node), s.Name, f.Service, f.Kind)
 	}
 	v.tellRewind(&out, s, to)
 	if s.Stale(to.No) && to.No != s.Target {

@@ -23,6 +23,9 @@ type Neighbour struct {
 	FenceBroken, FenceUntested bool
 }
 
+// PlannedMove is a switchover, a drain or a failback. The moves of the services that follow it are recorded in the same way.
+type PlannedMove struct{ Service, Kind, By, Reason string }
+
 // fullCapacity is the capacity of a node that the spec does not name, in % units of load.
 const fullCapacity = 100
 

@@ -62,7 +62,7 @@ func (s *Runner) keepJudging(ctx context.Context) {
 	}
 }
 
-// judgeChecks decides what the checks say of the service. They condemn only after it has been ready once in this tenure, or after the
+// judgeChecks decides what the checks say of the service. They mark it as failed only after it has been ready once in this tenure, or after the
 // processes' start_timeout.
 func (s *Runner) judgeChecks(news string) {
 	s.judgeStandbyChecks()
@@ -120,7 +120,7 @@ func (s *Runner) onFailureOf(all map[string]agent.Status) cluster.OnFailure {
 	return spec.OnFailure
 }
 
-// noteCondemned notes that checks have failed for good.
+// noteCondemned marks the service as failed because of its checks.
 func (s *Runner) noteCondemned(why, then string) {
 	s.mu.Lock()
 	s.health.byCheck = true
@@ -213,6 +213,9 @@ func (s *Runner) Checks() []Check {
 	return out
 }
 
+// Role is the role in which this node runs the checks.
+func (s *Runner) Role() string { return s.role() }
+
 func (s *Runner) role() string {
 	if s.serving() {
 		return supervise.Active
@@ -271,7 +274,7 @@ func (s *Runner) runChecks(ctx context.Context) {
 	}
 }
 
-// condemn follows on a failed check: the processes are restarted as often as on_failure says, then what it says.
+// condemn handles a failed check. It restarts the processes until on_failure allows no more restarts, and then reports the failure.
 func (s *Runner) condemn(why string, f cluster.OnFailure) {
 	if len(s.Spec().Processes) == 0 || f.Restarts == 0 {
 		s.noteCondemned(why, f.Then)

@@ -27,7 +27,7 @@ func Flaps(s *state.State, svc *state.Service, held time.Duration, ready bool, g
 	var f Flapping
 	var holder string
 	var tenures int
-	var failedHere, failedStart bool         // of the earlier tenures: one was on the present holder; one never became ready
+	var failedHere bool                      // one of the earlier tenures was on the present holder
 	until := svc.Since + held.Milliseconds() // of the tenure that is looked at
 	served := until                          // again
 	since := until                           // nobody is served
@@ -39,7 +39,7 @@ func Flaps(s *state.State, svc *state.Service, held time.Duration, ready bool, g
 		present := tenures == 0
 		lasted := d.ReadyMs != 0 && until-d.At-d.ReadyMs >= provesItself.Milliseconds()
 		switch {
-		case present && ready && (lasted || d.ReadyMs == 0 && held >= unrecordedAfter):
+		case present && (lasted || ready && d.ReadyMs == 0 && held >= unrecordedAfter): // its node reports a later failure
 			return Flapping{}, false
 		case present && ready && d.ReadyMs != 0:
 			served = d.At + d.ReadyMs
@@ -50,7 +50,7 @@ func Flaps(s *state.State, svc *state.Service, held time.Duration, ready bool, g
 		if present {
 			f.why, holder = d.Sentence, d.To
 		} else {
-			failedHere, failedStart = failedHere || d.To == holder, failedStart || d.ReadyMs == 0
+			failedHere = failedHere || d.To == holder
 		}
 		tenures++
 		since, until = d.At, d.At
@@ -62,7 +62,7 @@ func Flaps(s *state.State, svc *state.Service, held time.Duration, ready bool, g
 		}
 		f.failovers++
 	}
-	evident := tenures > 1 && (f.failovers > 1 || failedStart)
+	evident := f.failovers > 1
 	if ready { // it is distrusted only on a node where it has just failed right after a start
 		evident = failedHere
 	}

@@ -37,6 +37,8 @@ func TestAServiceThatFailsWhereverItIsStartedIsDownUntilItLasts(t *testing.T) {
 		{"the same, just before it is ready", []move{{0, 100, "joe"}, {3000, 100, "switchover"}, {8000, 0, "policy"}}, 100 * time.Millisecond, false, false},
 		{"its first start failed slowly, and the next node serves", []move{{0, 0, "joe"}, {8000, 100, "policy"}}, time.Second, true, false},
 		{"it did not start on the standby, and serves on the first node again", []move{{0, 100, "policy"}, {60_000, 0, "policy"}, {68_000, 100, "policy"}}, time.Second, true, false},
+		{"it failed only on the standby, and starts slowly on the first node", []move{{0, 100, "policy"}, {60_000, 0, lost}, {120_000, 0, "policy"}}, 7 * time.Second, false, false},
+		{"it recovered, and is restarted later", []move{{0, 100, "policy"}, {60_000, 0, "policy"}, {63_000, 100, "policy"}}, 30 * time.Second, false, false},
 		{"somebody has moved it since", []move{{0, 100, "policy"}, {60_000, 0, "policy"}, {63_000, 0, "policy"}, {66_000, 0, "joe"}}, 10 * time.Second, false, false},
 	} {
 		s := &state.State{}

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/agent"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/failover/supervise"
@@ -86,5 +85,3 @@ func (d *Needs) awaitsChecks() bool {
 	defer d.mu.Unlock()
 	return d.checked.pending
 }
-
-func namesVIP(k *cluster.CheckSpec, vips []cluster.VIPSpec) bool { return plan.NamesVIP(k, vips) }

@@ -8,6 +8,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/agent"
 	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/failover/supervise"
 )
 
@@ -63,7 +64,7 @@ func (since ignoredFailures) report(s *Runner) {
 		c, ignored := s.checks[k.Name], s.onTrial(k.Name)
 		s.mu.Unlock()
 		outside := false
-		if seen := asStandby[k.Name]; seen.State == agent.StateFailed && namesVIP(k, spec.VIPs) {
+		if seen := asStandby[k.Name]; seen.State == agent.StateFailed && plan.NamesVIP(k, spec.VIPs) {
 			c, outside, ignored = seen, true, s.w.IsServed != nil && s.w.IsServed(s.No)
 		}
 		switch first, known := since[k.Name]; {

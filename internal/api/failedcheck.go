@@ -2,3 +2,9 @@ package api
 
 // ReasonCheckFailed is the reason for which a service is not protected if a check fails without causing a restart or a move.
 const ReasonCheckFailed = "check-failed"
+
+// These reasons describe a standby that reports itself as ready.
+const (
+	ReasonStartFailed = "start-failed" // the service failed there in a planned move or a drill
+	ReasonCheckPaused = "check-paused" // one of its checks is paused
+)

@@ -89,8 +89,14 @@ func alarmsOnStatus(w io.Writer, s *api.Status, l layout, o Options) bool {
 	return len(open) > 0
 }
 
+// reasonOfAlarm lists the alarms that degrade a service although their object is not that service.
+var reasonOfAlarm = map[string]string{"verify-failed": api.ReasonVerifyFailed, "connection-failed": api.ReasonQuorumAtRisk, "cannot-vote": api.ReasonQuorumAtRisk}
+
 // explainsDegraded reports whether an alarm is about a service that is not protected. It may be the only text that says why.
 func explainsDegraded(s *api.Status, a api.Alarm) bool {
+	if reason, ok := reasonOfAlarm[a.Code]; ok {
+		return slices.ContainsFunc(s.Services, func(v api.Service) bool { return slices.Contains(v.ProtectionReasons, reason) })
+	}
 	name, _, _ := strings.Cut(a.Object, "/")
 	v := s.Service(name)
 	return v != nil && v.Protection != api.Protected && a.Severity == "warn" && a.Code != "failed-over"

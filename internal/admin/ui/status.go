@@ -505,6 +505,10 @@ func reasonText(r string, v *api.Service) string {
 		return "quorum-at-risk: a failover may fail because a member cannot vote or connect. See hanode alarm list"
 	case api.ReasonCheckFailed:
 		return "check-failed: a check is failing, so clients may not be served. See hanode alarm list"
+	case api.ReasonStartFailed:
+		return "start-failed: the last planned move or drill failed on " + clean(v.Standby)
+	case api.ReasonCheckPaused:
+		return "check-paused: a check of the standby is paused, so its readiness is unknown"
 	case api.ReasonNoSpareVote:
 		return "no-spare-vote: the failure of one more member could leave no quorum"
 	case api.ReasonStandbyBehind:

@@ -53,7 +53,8 @@ const AckCode = "incident"
 // AckObject is the Object of the acknowledgment of an incident. It describes the fault instead of naming an ID,
 // because a node that is unreachable now may have recorded the same fault under another ID.
 func AckObject(in *api.Incident, now time.Time) string {
-	return fmt.Sprintf("%s %s %d %d", in.Cause, cmp.Or(in.Object, "-"), in.Began.UnixMilli(), cmp.Or(in.Ended.Time, now).UnixMilli())
+	fault := fmt.Sprintf("%s %s %d %d", in.Cause, cmp.Or(in.Object, "-"), in.Began.UnixMilli(), cmp.Or(in.Ended.Time, now).UnixMilli())
+	return strings.Join(append([]string{fault}, in.Aliases...), " ") // merged records may name another cause; older versions ignore them
 }
 
 func ackedIncident(object string) (in api.Incident, ok bool) {
@@ -61,6 +62,9 @@ func ackedIncident(object string) (in api.Incident, ok bool) {
 	var began, ended int64
 	_, err := fmt.Sscanf(object, "%s %s %d %d", &cause, &in.Object, &began, &ended)
 	in.Cause, in.Began, in.Ended = api.Cause(cause), api.At(time.UnixMilli(began)), api.At(time.UnixMilli(ended))
+	if err == nil {
+		in.Aliases = strings.Fields(object)[4:]
+	}
 	return in, err == nil
 }
 
@@ -213,7 +217,7 @@ func (r *record) findAck(acks []Ack) *Ack {
 			continue
 		}
 		if k.Code == AckCode {
-			if in, ok := ackedIncident(k.Object); ok && sameIncident(&in, &self, slack) {
+			if in, ok := ackedIncident(k.Object); ok && (sameIncident(&in, &self, slack) || slices.Contains(in.Aliases, r.ID)) {
 				return k
 			}
 			continue

@@ -475,6 +475,8 @@ var reasonTitles = map[string]string{
 	api.ReasonVerifyFailed:      "The standby of %s failed a check.",
 	api.ReasonQuorumAtRisk:      "A failover of %s may fail.",
 	api.ReasonCheckFailed:       "A check of %s is failing.",
+	api.ReasonStartFailed:       "A start failed on the standby of %s.",
+	api.ReasonCheckPaused:       "A check of the standby of %s is paused.",
 	api.ReasonSiteSilent:        "The other site has not reported on %s.",
 	api.ReasonRemoteResync:      "The remote replica of %s is not in sync.",
 	api.ReasonRemoteUnable:      "The other site cannot take over %s.",

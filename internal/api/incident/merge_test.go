@@ -8,6 +8,17 @@ import (
 	"github.com/hanode/hanode/internal/api"
 )
 
+func TestAnAcknowledgmentCoversMergedRecordsWithAnotherCause(t *testing.T) {
+	merged := &api.Incident{ID: "first", Aliases: []string{"late"}, Cause: api.CauseNode, Object: "b", Began: api.At(start)}
+	now := start.Add(time.Minute)
+	for id, want := range map[string]bool{"late": true, "other": false} {
+		r := &record{ID: id, Cause: api.CauseService, Object: "a", lifetime: lifetime{Began: start}, evidence: evidence{Confirmed: true}}
+		if got := r.findAck([]Ack{{Code: AckCode, Object: AckObject(merged, now), At: now}}) != nil; got != want {
+			t.Errorf("%s: acknowledged is %v", id, got)
+		}
+	}
+}
+
 func TestRecordsWithOneIDAreMergedWithEachOther(t *testing.T) {
 	record := func(id, node string, began time.Duration, affected int) api.Incident {
 		return api.Incident{ID: id, Cause: api.CauseService, Object: "b", Affected: affected, RecordedBy: []string{node},

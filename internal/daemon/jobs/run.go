@@ -48,6 +48,7 @@ type run struct {
 	output   *sandbox.Tail
 	report   api.JobReport // belongs to the run's goroutine until done is closed
 	onActive bool          // a drill ran on the active node, although there are others; like report
+	unfit    bool          // a drill failed because of the service or its replica, and not because of the sandbox; like report
 	done     chan struct{}
 }
 
@@ -247,10 +248,28 @@ func (b *Runner) carryOut(ctx context.Context, r *run, entry state.JobRun) {
 	r.report.Ended, r.report.Output = api.At(time.Now()), append(r.report.Output, r.output.Lines()...)
 	b.save(r)
 	b.Log.Info("job ended", "job", r.key.String(), "id", r.id, "result", r.report.Result, "reason", r.report.Reason)
+	if r.Kind == cluster.JobDrill && !entry.Historic {
+		b.recordStartTest(r)
+	}
 	if r.claim.Swap(0) != 0 {
 		if err := b.record(b.ctx, r.key, withResult(entry, &r.report, stopped.retry)); err != nil {
 			b.Log.Warn("cannot record the result of a job", "job", r.key.String(), "err", err) // settle tries again
 		}
+	}
+}
+
+// recordStartTest lets the status reflect what a drill has shown about this standby.
+func (b *Runner) recordStartTest(r *run) {
+	c, passed := b.Cluster.Snapshot(), r.report.Result == api.JobSucceeded
+	sentence := strings.TrimSuffix(fmt.Sprintf("The %s %s on %s: %s", r.key, r.report.Result, b.Self, r.report.Reason), ": ")
+	cmd := c.State().StartTest(r.service(), b.Self, passed, sentence)
+	if cmd == nil || !passed && (!r.unfit || c.Tenant(r.Service).Here) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(b.ctx, askWithin)
+	defer cancel()
+	if _, err := b.Commits.Commit(ctx, cmd); err != nil {
+		b.Log.Warn("cannot record the result of a drill for the status", "service", r.Service, "err", err)
 	}
 }
 

@@ -179,7 +179,7 @@ func (b *Runner) drill(ctx context.Context, r *run) (*sandbox.Result, error) {
 	if r.onActive = b.Cluster.Snapshot().Tenant(own.Name).Here && len(own.Nodes) > 1; r.onActive {
 		r.report.Untested = append(r.report.Untested, "a standby, because the drill ran on the active node")
 	}
-	if !result.Passed {
+	if r.unfit = !result.Passed; r.unfit {
 		return result, nil
 	}
 	r.report.ReadyMs = api.Ms(result.Took)
@@ -193,6 +193,7 @@ func (b *Runner) drill(ctx context.Context, r *run) (*sandbox.Result, error) {
 	why := b.Obstacle(ctx, own.Name)
 	if why == "" {
 		why = b.replicaFault(ctx, r)
+		r.unfit = why != "" // the status shows an obstacle for as long as it lasts
 	}
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return nil, context.Cause(ctx)

@@ -153,6 +153,7 @@ func (m *Mover) Watch(ctx context.Context, spawn func(func())) {
 			if d.ID > seen && d.Kind == "failback" && d.OrderedBy == byPolicy && d.From == m.self && d.EpochTo > d.EpochFrom {
 				c := &Change{m: m, Kind: d.Kind, Service: d.Service, Who: byPolicy, Decision: d.ID - 1, Began: m.clock.Now(),
 					Before: map[string]previous{d.Service: {Active: d.From, Epoch: uint64(d.EpochFrom)}}}
+				c.addRequired(st, d.Service, d.From)
 				c.save()
 				spawn(func() { c.ConfirmUnattended(ctx) })
 			}

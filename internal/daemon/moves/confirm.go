@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/claim"
@@ -46,8 +47,19 @@ func (c *Change) caveats() []string {
 		if c.Kind != KindApply && claim.ReplicatesItself(c.m.state().Compiled().Service(name)) {
 			notes = append(notes, name+" replicates its own data, so hanode cannot confirm that its last writes reached the new node")
 		}
+		if c.spec != nil && c.spec.restarts(name) {
+			notes = append(notes, RestartLoss(c.spec.old.Service(name))...)
+		}
 	}
 	return notes
+}
+
+// RestartLoss returns a warning if a restart in place can lose data that hanode does not store.
+func RestartLoss(spec *cluster.ServiceSpec) []string {
+	if !claim.ReplicatesItself(spec) {
+		return nil
+	}
+	return []string{spec.Name + " replicates its own data. It restarts with only what it has saved to disk, and its standby may then copy that state"}
 }
 
 // selectServices finds the services that were serving clients, and that the change has affected.
@@ -92,6 +104,8 @@ func (c *Change) confirm(ctx context.Context, p api.Progress) error {
 	var failed, undone []string
 	e := &api.Error{Code: api.CodeFailed, What: c.String() + " failed", Do: retry}
 	var undoErr, irreversible error
+	var starts []failedStart
+	defer func() { c.recordFailedStarts(ctx, starts) }()
 	err := c.awaitServed(ctx, c.services, p, func(s *api.Service, why string) {
 		if why == "" && len(failed) == 0 {
 			why = c.m.whyNotServed(ctx, s)
@@ -105,6 +119,10 @@ func (c *Change) confirm(ctx context.Context, p api.Progress) error {
 			return
 		}
 		failed, e.Why = append(failed, s.Name), cmp.Or(e.Why, why)
+		if s.Active != "" || c.m.policyStop(s.Name) != "" {
+			t := c.m.env.Snapshot().Tenant(s.Name)
+			starts = append(starts, failedStart{s.Name, cmp.Or(s.Active, t.Name()), why})
+		}
 		did, err := "", c.m.Ops.NoQuorum()
 		if err == nil {
 			did, err = undo(api.WithoutWaitForReady(ctx), s.Name)

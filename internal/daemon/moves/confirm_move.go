@@ -54,9 +54,43 @@ func (c *Change) undoMove(ctx context.Context, service string) (_ string, err er
 	}
 }
 
+// failedStart is the failure of a service on the target of a move. why is a sentence, or empty.
+type failedStart struct{ service, node, why string }
+
+// recordFailedStarts keeps the status from relying on the targets that services had to leave again. A cold standby looks
+// healthy as soon as the service has left it.
+func (c *Change) recordFailedStarts(ctx context.Context, starts []failedStart) {
+	if c.Kind == KindApply { // the spec is the more likely cause
+		return
+	}
+	for _, d := range c.m.state().Decisions { // a failover can be faster than the rollback
+		if d.ID > c.Decision && d.Kind == KindFailover && d.Cause() == state.CauseGaveUp && slices.Contains(c.services, d.Service) && c.required(d.Service) == "" {
+			starts = append(starts, failedStart{d.Service, d.From, fmt.Sprintf("%s was not healthy on %s: %s", d.Service, d.From, d.Reason)})
+		}
+	}
+	for _, f := range starts {
+		now := c.m.env.Snapshot()
+		t := now.Tenant(f.service)
+		if was, served := c.Before[f.service]; !served || f.node == was.Active || f.node == t.Name() {
+			continue
+		}
+		sentence := fmt.Sprintf("After the %s, %s", c, cmp.Or(f.why, f.service+" was not healthy on "+f.node))
+		cmd := now.State().StartTest(now.State().Compiled().Service(f.service), f.node, false, sentence)
+		if cmd == nil {
+			continue
+		}
+		brief, cancel := c.m.clock.WithTimeout(ctx, timelineWithin)
+		_, err := c.m.env.Commit(brief, cmd)
+		if cancel(); err != nil {
+			c.m.log.Warn("cannot record a failed start", "service", f.service, "node", f.node, "err", err)
+			return
+		}
+	}
+}
+
 // yieldsToOperator reports whether the change is an automatic failback whose service an operator has taken charge of.
 func (c *Change) yieldsToOperator() bool {
-	return c.Who == byPolicy && (c.m.isPinned(c.Service) || c.isSuperseded())
+	return c.Who == byPolicy && (c.m.isPinned(c.Service) || c.m.isPinned(c.leader(c.Service)) || c.isSuperseded())
 }
 
 // startElsewhere starts a service that on_failure has stopped, and briefly keeps it off the node where it failed.

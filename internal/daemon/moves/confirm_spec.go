@@ -62,8 +62,13 @@ func (c *Change) newSpecChange(st *state.State) *specChange {
 // affects reports whether the change starts or restarts a service, checks it differently, or takes its active node away.
 func (s *specChange) affects(name, active string) bool {
 	old, next := s.old.Service(name), s.next.Service(name)
-	return next != nil && (old == nil || service.EffectOf(old, next, true) != service.TakesOver || old.Healthy != next.Healthy ||
+	return next != nil && (old == nil || s.restarts(name) || old.Healthy != next.Healthy ||
 		!reflect.DeepEqual(old.Checks, next.Checks) || slices.Contains(old.Nodes, active) && !slices.Contains(next.Nodes, active))
+}
+
+func (s *specChange) restarts(name string) bool {
+	old, next := s.old.Service(name), s.next.Service(name)
+	return old != nil && next != nil && service.EffectOf(old, next, true) != service.TakesOver
 }
 
 // awaitOthers waits briefly for the services that are new or were down, and returns a note if one is not serving clients.

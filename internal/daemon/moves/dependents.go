@@ -3,6 +3,7 @@ package moves
 import (
 	"slices"
 
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
 )
 
@@ -38,6 +39,24 @@ func (c *Change) addDependents(st *api.Status) {
 			if _, has := c.Before[s.Name]; !has && s.State == api.StateActive && s.Active != "" && s.Active == c.Before[c.required(s.Name)].Active {
 				c.Before[s.Name] = previous{Active: s.Active, Epoch: s.Epoch}
 			}
+		}
+	}
+}
+
+// addRequired includes the services whose automatic failback a service has followed, because it cannot return without them.
+func (c *Change) addRequired(st *state.State, service, from string) {
+	spec := st.Compiled().Service(service)
+	if spec == nil {
+		return
+	}
+	for _, name := range spec.Requires {
+		s := st.ServiceByName(name)
+		if _, has := c.Before[name]; has || s == nil {
+			continue
+		}
+		if d := st.Decision(s.LastMove); d != nil && d.Kind == c.Kind && d.OrderedBy == byPolicy && d.From == from {
+			c.Before[name] = previous{Active: from, Epoch: uint64(d.EpochFrom)}
+			c.addRequired(st, name, from)
 		}
 	}
 }

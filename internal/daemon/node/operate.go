@@ -96,7 +96,7 @@ func (s *hosted) Report(self string) local.Report {
 func (s *hosted) WhyUnready() string { return s.Needs.ForTakeover(rt.Now()) }
 
 // CheckWith gives a check what those of this service run with.
-func (s *hosted) CheckWith(d *agent.Deps) { d.Group, d.Heard = s.Group, s.Heartbeats() }
+func (s *hosted) CheckWith(d *agent.Deps) { d.Group, d.Heard, d.Role = s.Group, s.Heartbeats(), s.Role }
 
 // Copies are its data as the operator's side sees them.
 func (s *hosted) Copies() local.Copies {

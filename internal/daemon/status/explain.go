@@ -124,6 +124,9 @@ func (b *Reporter) explain(c *snapshot.Detail, st *api.Status, out *api.Explanat
 	}
 	if out.Service != nil && out.Service.State == api.StateActive && out.Service.Protection != api.Protected {
 		out.Now = whyDegraded(st, out.Service)
+		if r := out.Service.ProtectionReasons; slices.Contains(r, api.ReasonStartFailed) || slices.Contains(r, api.ReasonCheckPaused) {
+			out.Now += ". " + out.Service.Note
+		}
 		if r := out.Service.Remote; r != nil && r.State != api.RemoteInSync {
 			out.Now += ". " + strings.TrimSuffix(r.Text, ".")
 		}
@@ -153,7 +156,7 @@ func telling(s *state.State, svc *state.Service, last *state.Decision) (d *state
 	for i := len(s.Decisions) - 1; i >= 0; i-- {
 		switch x := &s.Decisions[i]; {
 		case x.Service != svc.Name || d != nil && x.ID <= d.ID:
-		case isAboutCopies(x.Kind):
+		case isAboutCopies(x.Kind), x.Kind == state.KindStartTest:
 			if newest == nil {
 				newest = x
 			}

@@ -160,6 +160,7 @@ func ServiceStatus(c *snapshot.Detail, view *plan.View, s *state.Service) api.Se
 			out.Note = cmp.Or(out.Note, "Fencing is not verified on "+nodes+". See the alarms for the cause and the remedy.")
 		}
 	}
+	addStandbyDoubts(&out, c.State(), c.Wall())
 	return out
 }
 

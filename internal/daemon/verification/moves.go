@@ -1,6 +1,7 @@
 package verification
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -30,7 +31,7 @@ func moveTime(sp *cluster.Spec, services []string) time.Duration {
 }
 
 // VerifyTargets runs the blocking checks on the targets of planned moves. A target that cannot be
-// verified causes a warning, and never a refusal.
+// verified causes a warning, and no refusal, unless data depends on it: see checkReplication.
 func (v *Verifier) VerifyTargets(ctx context.Context, what string, moves []inventory.Move) (warnings []string, _ error) {
 	f := &verify.Facts{Now: time.Now(), Spec: v.spec()}
 	moves = slices.DeleteFunc(slices.Clone(moves), func(m inventory.Move) bool { return f.Spec.Service(m.Service) == nil })
@@ -52,6 +53,9 @@ func (v *Verifier) VerifyTargets(ctx context.Context, what string, moves []inven
 	var blocking []api.VerifyFinding
 	for _, m := range moves {
 		f.Service = m.Service
+		if d := v.Cluster.Snapshot().State().FailedStart(f.Spec.Service(m.Service), m.To); d != nil {
+			warnings = append(warnings, fmt.Sprintf("the last start of %s on %s failed (see hanode explain %s)", m.Service, m.To, api.DecisionID(d.ID)))
+		}
 		for _, found := range verify.BeforeMove(f, m.To) {
 			if note := noteOn(f, found); found.BlocksMove {
 				blocking = append(blocking, found)
@@ -63,7 +67,8 @@ func (v *Verifier) VerifyTargets(ctx context.Context, what string, moves []inven
 	if len(blocking) > 0 {
 		return nil, refusal(what, blocking)
 	}
-	return warnings, ctx.Err()
+	err = v.checkReplication(ctx, what, f, moves) // last, so that its result is as recent as possible
+	return warnings, cmp.Or(ctx.Err(), err)
 }
 
 // noteOn returns the warning for a finding that does not block a move, or "" if it is not worth one.

@@ -188,5 +188,6 @@ printf '[Service]\nExecStart=/bin/true\n' >/usr/lib/systemd/system/hanode-canary
 	if frames := strings.TrimSpace(strings.ReplaceAll(j.sh(client, "cat $SHARED/frames"), "control", "")); frames != "" {
 		t.Errorf("frames have left the sandbox:\n%s", frames)
 	}
+	j.ok(hostA, "service", "clear", "app", "--yes") // the last drill failed on the standby
 	j.ok(hostA, "wait", "app", "--for", "protected", "--timeout", "60s")
 }

@@ -135,7 +135,7 @@ var serviceRows = map[string]row{
 		request:  onDB,
 		refusals: []refusal{unknownService},
 		plan:     want{"plan.order~clear db"},
-		success:  want{"text~no longer held"},
+		success:  want{"text~is cleared"},
 		effect:   inStatus("!services[db].state=held"),
 		then:     func(e *env) { e.awaitRunning("db", "a") },
 		noQuorum: needsQuorum,

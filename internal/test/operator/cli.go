@@ -28,6 +28,8 @@ type (
 		Alarms   []struct{ Code, Member, Text, Remedy string }
 	}
 	serviceStatus struct {
+		ProtectionReasons []string `json:"protection_reasons"`
+
 		State, Protection, Active, Standby string
 		Outlook                            string   // absent in the released versions
 		IfActiveFails                      string   `json:"if_active_fails"`

@@ -63,6 +63,8 @@ func (l *life) obstacle() (what string, undo func()) {
 		return "the change of mode does not take effect", l.restart
 	case len(l.adopted) > 0:
 		return "the adopted volume cannot be added", func() { l.insist(next) }
+	case slices.Contains(sv.ProtectionReasons, "start-failed"):
+		return "the failed start cannot be cleared", func() { l.clearFailedStart(on) }
 	case sv.Protection != "protected" || sv.Active != on.name:
 		return "the service is " + sv.Protection, nil
 	case slices.ContainsFunc(l.standbys(), func(m *machine) bool { return !slices.Contains(sv.InSync, m.name) }):

@@ -16,6 +16,9 @@ func (s *scenario) repair() {
 		s.reconnect()
 		up := s.bringUp()
 		s.rebuild(up)
+		if up {
+			s.clearFailedStart(s.active())
+		}
 		if s.audit(); up && s.within(time.Duration(attempt)*patience/3, time.Second, func() bool { return s.unprotected() == "" }) {
 			break
 		}
@@ -30,6 +33,13 @@ func (s *scenario) repair() {
 	s.audit()
 	s.auditSets()
 	s.checkGroup()
+}
+
+// clearFailedStart follows the advice of the status after a fault has made a planned move fail on its target.
+func (s *scenario) clearFailedStart(on *machine) {
+	if sv, _, _ := s.status(on); slices.Contains(sv.ProtectionReasons, "start-failed") {
+		s.show(on, "service", "clear", service, "--yes")
+	}
 }
 
 // unprotected says what the service is missing, or returns "".

@@ -152,7 +152,7 @@ var mayImport = map[string][]string{
 	"internal/daemon/preflight": {"cluster", "replication/tree", "replication/loss", "replication/server", "internal/base/boottime", "failover/agent", "failover/power", "failover/residue", "failover/supervise/launch",
 		"failover/supervise/ocf", "failover/supervise/unit", "internal/api", "internal/base/cgroup", "internal/daemon/disks", "internal/daemon/local",
 		"internal/daemon/platform", "internal/daemon/snapshot", "internal/daemon/status", "netid/name", "netid/vip"},
-	"internal/daemon/verification": {"failover/supervise/ocf", "failover/residue", "internal/base/cgroup", "cluster", "failover/supervise/launch", "internal/api", "internal/base/smallfile", "internal/daemon/commit",
+	"internal/daemon/verification": {"failover/plan", "failover/supervise/ocf", "failover/residue", "internal/base/cgroup", "cluster", "failover/supervise/launch", "internal/api", "internal/base/smallfile", "internal/daemon/commit",
 		"internal/daemon/inventory", "internal/daemon/local", "internal/daemon/membership", "internal/daemon/peers", "internal/daemon/platform",
 		"internal/daemon/preflight", "internal/daemon/site", "internal/daemon/snapshot", "internal/daemon/status", "internal/daemon/verify"},
 	"internal/daemon/jobs": {"cluster", "failover/supervise", "internal/api", "internal/base/cgroup", "internal/base/smallfile", "internal/daemon/commit",

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
@@ -49,8 +50,11 @@ func (b *Handlers) Drain(ctx context.Context, r api.MemberRequest, p api.Progres
 			return nil, err
 		}
 		plan := drainPlan(r, leaving, b.Services.History())
-		plan.Warnings = append(plan.Warnings, warnings...)
+		plan.Warnings = slices.Concat(b.quorumWarning(r.Name), plan.Warnings, warnings)
 		plan.Risk, plan.Warnings = b.Replicas.MoveRisk(ctx, planned...), append(plan.Warnings, b.Replicas.StopWarnings(ctx, stuck...)...)
+		for _, name := range stuck {
+			services.AddStopRisk(plan, b.Cluster.Snapshot().State().Compiled().Service(name))
+		}
 		return &api.Outcome{Plan: b.Commits.Based(plan)}, nil
 	}
 	var change *moves.Change
@@ -63,6 +67,7 @@ func (b *Handlers) Drain(ctx context.Context, r api.MemberRequest, p api.Progres
 	if err != nil {
 		return out, err
 	}
+	out.Text = moves.WithNotes(out.Text, b.quorumWarning(r.Name)...)
 	for _, name := range stuck {
 		if _, err := b.Services.Desire(ctx, api.Order{Who: r.Who, Reason: r.Reason, Via: r.Via}, name, "stop", 0); err != nil {
 			return nil, err
@@ -110,6 +115,29 @@ func (b *Handlers) Drain(ctx context.Context, r api.MemberRequest, p api.Progres
 	}
 	out.Text = moves.WithNotes(out.Text, notes...)
 	return out, cmp.Or(canceled, commit.NotYet(err, out.Decision))
+}
+
+// quorumWarning applies if the maintenance that usually follows a drain would leave no quorum.
+func (b *Handlers) quorumWarning(name string) []string {
+	c := b.Cluster.Snapshot()
+	st := c.State()
+	var reachable cluster.MemberSet
+	var missing []string
+	for _, no := range st.Group.Voters().List() {
+		if no == c.Self() || c.Age(no) < st.Timing().Kick {
+			reachable = reachable.With(no)
+		} else {
+			missing = append(missing, st.MemberName(no))
+		}
+	}
+	if m := st.MemberByName(name); m == nil || !reachable.Has(m.No) || plan.Survives(&st.Group, reachable, m.No) {
+		return nil
+	}
+	do := "Add members until there are three voters"
+	if len(missing) > 0 {
+		do = "Bring back " + strings.Join(missing, " or ")
+	}
+	return []string{fmt.Sprintf("the cluster has no quorum without %[1]s, so services may stop if it goes offline. %[2]s before you stop or reboot %[1]s", name, do)}
 }
 
 // undrainedSince returns an error if another command has ended the drain that a decision records.

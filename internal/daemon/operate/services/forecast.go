@@ -11,6 +11,7 @@ import (
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/moves"
 	"github.com/hanode/hanode/internal/daemon/status"
 )
 
@@ -94,6 +95,17 @@ func AddOutage(p *api.Plan, service string, f forecast.Forecast) api.Millis {
 	return out.OutageMs
 }
 
+// AddStopRisk completes the risk of a plan that stops or restarts the processes of a service.
+func AddStopRisk(p *api.Plan, spec *cluster.ServiceSpec) {
+	for _, why := range moves.RestartLoss(spec) {
+		if p.Risk.None() {
+			p.Risk = api.Risk{Unknown: true, Verdict: api.RiskUnknown, Text: "unknown, because " + why}
+		} else {
+			p.Warnings = append(p.Warnings, why)
+		}
+	}
+}
+
 // AddRestarts adds to the plan of a spec change the running services that it restarts or stops.
 func (b *Handlers) AddRestarts(p *api.Plan, now, next *cluster.Spec) {
 	if now == nil {
@@ -110,6 +122,7 @@ func (b *Handlers) AddRestarts(p *api.Plan, now, next *cluster.Spec) {
 		if t := b.Cluster.Snapshot().Tenant(old.Name); t.Stopped || t.Holder == nil && !t.Everywhere {
 			continue
 		}
+		AddStopRisk(p, old)
 		if changed == nil {
 			p.OutageMs = api.NotKnown // it is removed
 			continue

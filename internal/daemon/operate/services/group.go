@@ -42,7 +42,7 @@ func (b *Handlers) group(ctx context.Context, r api.ServiceRequest, members []*c
 	case api.ActionRestart:
 		actions, done = []string{api.ActionStop, api.ActionStart}, "was stopped and started again"
 	case api.ActionClear:
-		done = "is no longer held, and its failover counts are reset"
+		done = "is cleared: its failures and failover counts are reset"
 	default:
 		return nil, api.Errorf(api.CodeUsage, "%s applies to a single service, but %s is a group; its services are %s", r.Action, group, strings.Join(names, ", "))
 	}
@@ -72,6 +72,11 @@ func (b *Handlers) group(ctx context.Context, r api.ServiceRequest, members []*c
 		for _, o := range outcomes {
 			if o.Plan != nil {
 				plan.Steps, plan.Warnings = append(plan.Steps, o.Plan.Steps...), append(plan.Warnings, o.Plan.Warnings...)
+				if plan.Risk.None() {
+					plan.Risk = o.Plan.Risk
+				} else if !o.Plan.Risk.None() {
+					plan.Warnings = append(plan.Warnings, "the risk for "+o.Service+": "+o.Plan.Risk.Text)
+				}
 			} else {
 				out.Decisions = append(out.Decisions, o.Decision)
 			}

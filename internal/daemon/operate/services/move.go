@@ -11,6 +11,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
@@ -94,11 +95,11 @@ func (b *Handlers) moveOnce(ctx context.Context, kind string, r api.MoveRequest,
 		return nil, commit.Passing(api.Refusal(kind+" of "+r.Service+" refused", b.Self+" cannot reach the active node "+m.Holder.Name, "run the command on "+m.Holder.Name),
 			m.Holder.Name, commit.PassesWithin)
 	case r.Plan:
-		plan := movePlan(kind, r.Service, m.Holder.Name, m.to.Name, m.leads, forecast.Of(b.History(), r.Service, forecast.Switchover))
-		warnings, err := b.verifyTarget(ctx, kind, r, m, p)
+		warnings, err := b.chooseVerified(ctx, kind, r, &m, p)
 		if err != nil {
 			return nil, err
 		}
+		plan := movePlan(kind, r.Service, m.Holder.Name, m.to.Name, m.leads, forecast.Of(b.History(), r.Service, forecast.Switchover))
 		plan.Warnings = slices.Concat(plan.Warnings, warnings, b.Mover.PausedChecks(r.Service))
 		if m.fenced {
 			plan.Warnings = append(plan.Warnings, m.Holder.Name+" is powered off if it cannot release the shared resources of "+r.Service+" in time")
@@ -107,13 +108,14 @@ func (b *Handlers) moveOnce(ctx context.Context, kind string, r api.MoveRequest,
 			plan.Warnings = append(plan.Warnings, "the hot standby on "+m.to.Name+" is not ready, so the outage also includes the time that it needs to start")
 		}
 		plan.Risk = b.Replicas.MoveRisk(ctx, inventory.Move{Service: r.Service, From: m.Holder.Name, To: m.to.Name})
+		b.addFollowers(plan, r.Service, m.Holder.No)
 		return &api.Outcome{Service: r.Service, Plan: b.Commits.Based(plan)}, nil
 	case !m.Here && r.Via != "":
 		return nil, api.Errorf(api.CodeFailed, "%s is not active on %s; see hanode status", r.Service, b.Self)
 	case !m.Here:
 		return b.passOn(ctx, m.Holder, kind, r, p)
 	}
-	if _, err := b.verifyTarget(ctx, kind, r, m, p); err != nil {
+	if _, err := b.chooseVerified(ctx, kind, r, &m, p); err != nil {
 		return nil, err
 	}
 	// Its last heartbeat may be outdated, and the move leaves it as the only replica in sync (D8).
@@ -122,6 +124,43 @@ func (b *Handlers) moveOnce(ctx context.Context, kind string, r api.MoveRequest,
 			"try again when hanode status "+r.Service+" shows that "+m.to.Name+" can take over")
 	}
 	return b.Mover.Switchover(ctx, move, m.to.Name, p)
+}
+
+// addFollowers adds to the plan of a move the services that have to leave the node too, because of requires.
+func (b *Handlers) addFollowers(p *api.Plan, service string, from cluster.MemberNo) {
+	st, moved := b.Cluster.Snapshot().State(), []string{service}
+	for i := 0; i < len(moved); i++ {
+		for _, s := range st.Services {
+			stays := s.Stopped || s.Lock.Held || s.PausedUntil > time.Now().UnixMilli() || s.Lock.Holder.Node != from
+			if spec := st.Compiled().Service(s.Name); !stays && spec != nil && slices.Contains(spec.Requires, moved[i]) && !slices.Contains(moved, s.Name) {
+				moved, p.ExpectedMs = append(moved, s.Name), api.NotKnown
+				AddOutage(p, s.Name, forecast.Of(b.History(), s.Name, forecast.Switchover))
+				p.Warnings = append(p.Warnings, s.Name+" requires "+moved[i]+", so it moves too, or stops if the target cannot run it")
+				if p.Risk.None() && claim.ReplicatesItself(spec) {
+					p.Risk = api.RiskOf(claim.OwnData())
+				}
+			}
+		}
+	}
+}
+
+// chooseVerified is verifyTarget, but changes to another standby that passes if the request names no target.
+func (b *Handlers) chooseVerified(ctx context.Context, kind string, r api.MoveRequest, m *moving, p api.Progress) ([]string, error) {
+	warnings, refusal := b.verifyTarget(ctx, kind, r, *m, p)
+	if refusal == nil || r.To != "" {
+		return warnings, refusal
+	}
+	for _, node := range m.Nodes {
+		other := b.moving(r.Service, node)
+		if other.to == nil || node == m.to.Name || other.epoch != m.epoch {
+			continue
+		}
+		if warnings, err := b.verifyTarget(ctx, kind, r, other, p); err == nil {
+			*m = other
+			return warnings, nil
+		}
+	}
+	return nil, refusal
 }
 
 // verifyTarget runs the checks of hanode verify that can refuse a move. A failover is not verified, because its active node is unhealthy.

@@ -77,7 +77,7 @@ func TestFailback(t *testing.T) {
 	try("runs everywhere", api.MoveRequest{Service: "dns"}, `refused~cannot be moved`)
 	try("stale plan", api.MoveRequest{Order: Stale, All: true}, `moved | !call~move`)
 	try("a failure ends it", all, `failed~injected | !call~web`, Fail("move db"))
-	try("does not start", moveTo(Alice, ""), `failed~db was not healthy on a | call~move db to b`, db(), onB,
+	try("does not start", moveTo(Alice, ""), `failed~db was not healthy on a | call~move db to b | log.Decision.Kind=start-test`, db(), onB,
 		Peer("b", api.OpFailback, &api.Outcome{Service: "db", To: "a", Epoch: 3, ReadyMs: api.NotKnown}),
 		On("b failback", Moved("db", "a"), Unhealthy("db", "a")))
 	try("plan for one", planAll, `Plan.Order=failback of web, a to b`, onB)

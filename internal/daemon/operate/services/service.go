@@ -73,7 +73,7 @@ func (b *Handlers) awaitAction(ctx context.Context, r api.ServiceRequest, out *a
 			out.Text = moves.WithNotes(out.Text, b.Mover.PausedChecks(r.Service)...)
 		}
 	default:
-		out.Text = r.Service + " is no longer held, and its failover count is reset"
+		out.Text = r.Service + " is cleared: its failures and its failover count are reset"
 	}
 	return out, commit.NotYet(err, out.Decision)
 }
@@ -124,7 +124,7 @@ func (b *Handlers) restart(ctx context.Context, r api.ServiceRequest, p api.Prog
 	if err != nil {
 		return nil, commit.NotYet(err, out.Decision)
 	}
-	notes := b.Mover.PausedChecks(r.Service)
+	notes := append(b.Mover.PausedChecks(r.Service), moves.RestartLoss(b.Cluster.Snapshot().State().Compiled().Service(r.Service))...)
 	if now.Active != self {
 		notes = append(notes, "the service has since moved to "+now.Active)
 	}
@@ -276,6 +276,9 @@ func (b *Handlers) Desire(ctx context.Context, o api.Order, service, want string
 		}
 		if want == "stop" {
 			plan.Warnings = b.Replicas.StopWarnings(ctx, service)
+		}
+		if (want == "stop" || want == "restart") && len(on) > 0 {
+			AddStopRisk(plan, b.Cluster.Snapshot().State().Compiled().Service(service))
 		}
 		if want == "restart" && len(on) > 0 {
 			plan.ExpectedMs = AddOutage(plan, service, forecast.Of(b.History(), service, forecast.Restart))

@@ -52,7 +52,7 @@ func TestStop(t *testing.T) {
 func TestClearReadmitsExcludedNodesOnlyWithDiscard(t *testing.T) {
 	try := suite(t, (*Handlers).Service, db(Everywhere))
 	excluded := EditService("db", func(s *state.Service) { s.Side.Excluded = cluster.SetOf(2) })
-	try("none excluded", act(Alice, "clear"), `Text~no longer held | log.Desired.Want=clear`)
+	try("none excluded", act(Alice, "clear"), `Text~is cleared | log.Desired.Want=clear`)
 	try("refused", act(Alice, "clear"), `refused~would start db on b`, excluded)
 	try("plan", act(Plan, "clear"), `Plan.Risk.Unknown | Plan.Discard=db | Plan.Warnings~readmit b`, excluded)
 	try("discard", act(api.Order{Discard: []string{"db"}}, "clear"), `log.Desired.Want=clear`, excluded)

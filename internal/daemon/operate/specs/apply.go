@@ -11,6 +11,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/inventory"
@@ -141,6 +142,10 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 			notes = append(notes, fmt.Sprintf("an automatic site failover of %s can lose about %v of writes in addition to max_loss (%v), "+
 				"because an image caches writes that were not fsynced", s.Name, s.ImageCache(), s.MaxLoss))
 		}
+		if s := &next.Services[i]; claim.ReplicatesItself(s) && s.OnFailure.Restarts > 0 && spec.Touched(changes, s.Name) {
+			notes = append(notes, "after a crash, "+s.Name+" is restarted in place, which can overwrite the data of its standby. "+
+				"Unless it saves every write to disk, set restarts = 0 in its on_failure block")
+		}
 	}
 	notes = slices.Concat(siteWarnings, notes, pendingModes(now, next, changes))
 	if r.Plan {
@@ -148,6 +153,9 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 		b.addMoves(plan, planned)
 		guard.Fill(plan, named).Risk = inventory.RiskOf(append(guard.Answers, remote...)...)
 		b.Services.AddRestarts(plan, now, next)
+		if plan.Risk.None() && slices.ContainsFunc(planned, func(m plannedMove) bool { return claim.ReplicatesItself(now.Service(m.service)) }) {
+			plan.Risk = api.RiskOf(claim.OwnData())
+		}
 		plan.Discard = slices.DeleteFunc(plan.Discard, func(service string) bool { return slices.Contains(retired, service) })
 		for _, service := range released {
 			plan.Warnings = append(plan.Warnings, service+" will no longer have volumes. The files remain on disk; hanode volume release converts them to plain directories")

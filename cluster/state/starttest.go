@@ -1,0 +1,53 @@
+package state
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"slices"
+
+	"github.com/hanode/hanode/cluster"
+)
+
+// KindStartTest is the kind of a decision that records whether a service worked on the node To, in a planned move or a drill.
+// Only the status depends on it.
+const KindStartTest = "start-test"
+
+const valueTested = "tested"
+
+// StartTest returns the command that records such a result, or nil if the log implies it already.
+func (s *State) StartTest(tested *cluster.ServiceSpec, node string, passed bool, sentence string) *Command {
+	if tested == nil || passed == (s.FailedStart(tested, node) == nil) {
+		return nil
+	}
+	d := &Decision{Kind: KindStartTest, Service: tested.Name, From: node, To: node, OrderedBy: "policy", Outcome: "failed",
+		Sentence: ShortJobReason(sentence), Values: map[string]string{valueTested: startDigest(tested)}}
+	if passed {
+		d.Outcome = "done"
+	}
+	return &Command{Who: "policy", Decision: d}
+}
+
+// FailedStart returns the record of a failed start on a node, or nil if there is none or newer evidence has replaced it.
+func (s *State) FailedStart(spec *cluster.ServiceSpec, node string) *Decision {
+	for i := range slices.Backward(s.Decisions) {
+		switch d := &s.Decisions[i]; {
+		case d.Service != spec.Name:
+		case d.Kind == "clear":
+			return nil
+		case d.To != node:
+		case d.Kind == KindStartTest && d.Outcome == "failed" && d.Values[valueTested] == startDigest(spec):
+			return d
+		case d.Kind == KindStartTest, d.EpochTo > d.EpochFrom && d.ReadyMs > 0:
+			return nil
+		}
+	}
+	return nil
+}
+
+// startDigest identifies the parts of a spec that can make a start fail.
+func startDigest(s *cluster.ServiceSpec) string {
+	data, _ := json.Marshal([]any{s.Processes, s.Hooks, s.Checks, s.VIPs, s.Volumes, s.Disks, s.Drill}) // the log stores them as JSON
+	sum := sha256.Sum256(data)
+	return hex.EncodeToString(sum[:8])
+}
