@@ -200,6 +200,19 @@ func TestAServiceThatCouldNotBeEndedIsNotReleasedWhenItIsMadeAnew(t *testing.T) 
 	}
 }
 
+func TestAFailedShutdownDuringARebuildBlocksNoLaterTenure(t *testing.T) {
+	k, stuck := serve(t), errors.New("a process does not end")
+	k.step(MadeAnew{Service: 1, Since: k.now, Err: stuck})
+	k.step(Shut{Service: 1, Epoch: 1, Err: stuck})
+	if acts := k.pass(2*closingLasts, b, w); len(sent[*Release](acts)) > 0 || k.c.report(k.c.svcs[0]).Serving {
+		t.Fatal("it must neither release the service nor claim to serve it")
+	}
+	k.grant(1, a, a, b, w)
+	if e := find[Extend](k.ack(w, 2)); e == nil || !e.First || k.c.svcs[0].closing {
+		t.Errorf("the next tenure does not begin: %+v", e)
+	}
+}
+
 // What a service died of is what people are to read while it is started again and again where nobody else can take it.
 func TestAServiceThatBeginsAnewKeepsTheCauseOfItsFailure(t *testing.T) {
 	k := serve(t)

@@ -262,6 +262,7 @@ func TestWhatCannotBeMountedIsRefusedWithTheRemedy(t *testing.T) {
 	for _, c := range []struct{ mount, want string }{
 		{m.dir, "unmount it first"},
 		{full, "not empty"},
+		{full, "move them elsewhere. Only a volume that has no data on any node"},
 		{"relative", "absolute path"},
 	} {
 		_, err := volume.New(volume.Config{Service: "s", Volume: "v", Index: 1, Mount: c.mount, Tree: m.tree, Log: accept(), Gate: func() error { return nil }})

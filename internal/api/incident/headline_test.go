@@ -39,6 +39,9 @@ func TestTheHeadlineNamesTheCauseAndSaysWhetherClientsAreServed(t *testing.T) {
 			v.LastMove = &api.LastMove{Kind: "switchover", From: "b", To: "a", At: api.At(start)}
 		}), "info", api.ClientsServed, "Planned switchover of s1 from b to a. s1 is serving clients."},
 		{1, first(func(v *api.Service) {
+			v.LastMove = &api.LastMove{Kind: "switchover", From: "b", To: "a", At: api.At(start.Add(-2 * time.Minute))}
+		}), "info", api.ClientsServed, "Planned switchover of s1 from b to a, 2 min ago. s1 is serving clients."},
+		{1, first(func(v *api.Service) {
 			v.Protection, v.ProtectionReasons = api.Degraded, []string{api.ReasonStandbyBehind}
 		}), "warn", api.ClientsServed, "A replica of s1 is not in sync. s1 is serving clients."},
 		{1, func(w *world) {

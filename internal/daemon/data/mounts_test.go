@@ -70,6 +70,9 @@ func TestAMemberThatIsGoneLeavesNoDeadMountBehind(t *testing.T) {
 		t.Skip("needs root: mounts file systems")
 	}
 	dir, at := t.TempDir(), t.TempDir()
+	if out, err := exec.Command("chattr", "+i", at).CombinedOutput(); err != nil {
+		t.Logf("the immutable flag is not tested: %v: %s", err, out)
+	}
 	deadVolume(t, at)
 	if err := errors.Join(os.Mkdir(filepath.Join(dir, "volumes"), 0o700), disks.Write(filepath.Join(dir, "volumes", "db.json"), disks.Kept{Mounts: []string{at}})); err != nil {
 		t.Fatal(err)

@@ -36,3 +36,9 @@ func TestThePlantedBugsOfRemountsAreCaught(t *testing.T) {
 		})
 	}
 }
+
+func TestTheClusterSettlesAfterRemountSeed1020(t *testing.T) {
+	if r := Run(Options{Seed: 1020, Remounts: true}); r.Err != nil {
+		t.Error(r.Err)
+	}
+}

@@ -159,3 +159,17 @@ func TestEveryFigureThatTheDocumentsNameIsTold(t *testing.T) {
 		t.Errorf("only %d metrics are named", named)
 	}
 }
+
+// A healthy service must not hide one of the same name in another cluster.
+func TestAlertingRulesKeepClustersApart(t *testing.T) {
+	b, err := os.ReadFile(root + "docs/monitoring/alerts.yaml")
+	groupings := regexp.MustCompile(`\bby \([^)]*\)`).FindAllString(string(b), -1)
+	if err != nil || len(groupings) == 0 {
+		t.Fatalf("no aggregation was found: %v", err)
+	}
+	for _, by := range groupings {
+		if !strings.Contains(by, "cluster") && !strings.Contains(by, "instance") {
+			t.Errorf("an aggregation %s merges clusters", by)
+		}
+	}
+}
