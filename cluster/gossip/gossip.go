@@ -24,6 +24,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -81,21 +82,25 @@ type MemberHealth struct {
 	Health Health
 	Age    time.Duration // since Health was last received or, for a member that is not alive, since it went
 	Known  bool          // something was heard from it in this run
+
+	LogFailed bool // it has called AnnounceLogFailure, and has not run since
 }
 
 // Gossip is this member's part.
 type Gossip struct {
 	cfg  Config
 	ring *memberlist.Keyring
+	list atomic.Pointer[memberlist.Memberlist]
 
 	mu      sync.Mutex
 	members map[cluster.NodeID]*seen
 }
 
 type seen struct {
-	alive  bool
-	health Health
-	since  time.Time
+	alive     bool
+	health    Health
+	since     time.Time
+	logFailed time.Time
 }
 
 // New checks cfg. It starts nothing.
@@ -179,6 +184,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 		return fmt.Errorf("cannot start gossip: %w", err)
 	}
 	defer ml.Shutdown()
+	g.list.Store(ml)
 	health := time.NewTicker(g.cfg.HealthEvery)
 	defer health.Stop()
 	call := time.NewTicker(5 * time.Second)
@@ -225,7 +231,7 @@ func (g *Gossip) Members() []MemberHealth {
 	var out []MemberHealth
 	for _, p := range peers {
 		if m := g.members[p]; m != nil {
-			out = append(out, MemberHealth{Node: p, Alive: m.alive, Health: m.health, Age: time.Since(m.since), Known: true})
+			out = append(out, MemberHealth{Node: p, Alive: m.alive, Health: m.health, Age: time.Since(m.since), Known: true, LogFailed: !m.logFailed.IsZero()})
 		} else if p != g.cfg.NodeID {
 			out = append(out, MemberHealth{Node: p})
 		}
@@ -251,6 +257,9 @@ func (g *Gossip) note(n *memberlist.Node, alive bool) {
 		g.members[id] = m
 	}
 	m.alive, m.since = alive, time.Now()
+	if alive && time.Since(m.logFailed) > relayTime {
+		m.logFailed = time.Time{}
+	}
 	if err == nil {
 		m.health = h
 	}
@@ -285,7 +294,6 @@ func (d *delegate) NodeMeta(limit int) []byte {
 	return b
 }
 
-func (d *delegate) NotifyMsg([]byte)                {}
 func (d *delegate) GetBroadcasts(int, int) [][]byte { return nil }
 func (d *delegate) LocalState(bool) []byte          { return nil }
 func (d *delegate) MergeRemoteState([]byte, bool)   {}

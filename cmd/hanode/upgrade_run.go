@@ -410,7 +410,9 @@ func unready(st *api.Status, skipVerify bool) ssh.Trouble {
 		}
 		standbyReady := s.StandbyState == "ready" || s.StandbyState == "in-sync"
 		why, reasons := s.State, s.ReasonsWithinSite()
-		harmless := func(r string) bool { return r == api.ReasonDiskFull || r == api.ReasonVerifyFailed && skipVerify }
+		harmless := func(r string) bool { // each move verifies its target
+			return r == api.ReasonDiskFull || r == api.ReasonVerifyPending || r == api.ReasonVerifyFailed && skipVerify
+		}
 		if slices.ContainsFunc(reasons, harmless) {
 			if reasons = slices.DeleteFunc(reasons, harmless); len(reasons) == 0 && s.State == api.StateActive && standbyReady {
 				continue

@@ -65,7 +65,7 @@ var (
 		Text:    "{object} cannot write to its Raft log, so it cannot vote for a failover",
 		Remedy:  "check the disk that holds the state directory on {object}",
 		Section: HealthSection,
-		Meaning: "A voter sends heartbeats, but writes to its Raft log have been stalled for 3 s.",
+		Meaning: "Writes to a voter's Raft log have been stalled for 3 s, or its daemon has exited because a write failed.",
 		Action:  "Check the disk that holds the state directory on that member."})
 
 	VerifyFailed = declare(Kind{Code: "verify-failed", Severity: Warn,

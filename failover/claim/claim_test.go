@@ -12,10 +12,11 @@ func TestProtectionNeedsEveryFactToBeTrueAndRecent(t *testing.T) {
 	yes := Observed(true, time.Millisecond)
 	for fact, want := range map[Fact]string{yes: "protected", {}: "unknown", Observed(true, time.Second): "unknown", Current(false): "degraded"} {
 		for i, got := range []Protection{
-			ActiveStandby{fact, yes, yes, yes}.Protection(time.Second),
-			ActiveStandby{yes, fact, yes, yes}.Protection(time.Second),
-			ActiveStandby{yes, yes, fact, yes}.Protection(time.Second),
-			ActiveStandby{yes, yes, yes, fact}.Protection(time.Second),
+			ActiveStandby{fact, yes, yes, yes, yes}.Protection(time.Second),
+			ActiveStandby{yes, fact, yes, yes, yes}.Protection(time.Second),
+			ActiveStandby{yes, yes, fact, yes, yes}.Protection(time.Second),
+			ActiveStandby{yes, yes, yes, fact, yes}.Protection(time.Second),
+			ActiveStandby{yes, yes, yes, yes, fact}.Protection(time.Second),
 			Everywhere{Ready: []Fact{yes, yes}, SpareVote: fact}.Protection(time.Second),
 			Everywhere{Ready: []Fact{yes, fact}, RunsWithoutQuorum: true}.Protection(time.Second),
 		} {

@@ -30,15 +30,16 @@ func Reported(name string) Protection {
 
 // ActiveStandby is the evidence about a service that has one active node.
 type ActiveStandby struct {
-	SpareVote    Fact // a quorum remains after the loss of any one member
-	ActiveReady  Fact
-	StandbyReady Fact
-	Automatic    Fact // the planner would promote that standby without an operator
+	SpareVote       Fact // a quorum remains after the loss of any one member
+	ActiveReady     Fact
+	StandbyReady    Fact
+	StandbyVerified Fact // its verification has finished
+	Automatic       Fact // the planner would promote that standby without an operator
 }
 
 // Protection accepts facts that are younger than maxAge.
 func (e ActiveStandby) Protection(maxAge time.Duration) Protection {
-	return judge(maxAge, e.SpareVote, e.ActiveReady, e.StandbyReady, e.Automatic)
+	return judge(maxAge, e.SpareVote, e.ActiveReady, e.StandbyReady, e.StandbyVerified, e.Automatic)
 }
 
 // Everywhere is the evidence about a service that runs on all of its nodes.

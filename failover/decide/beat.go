@@ -55,7 +55,7 @@ func (c *Core) beat() {
 func (c *Core) report(v *service) Report {
 	own := c.ownReport(v)
 	r := Report{Service: v.no, Epoch: own.Epoch, Ready: own.Ready, Unhealthy: own.Unhealthy, Serving: own.Serving, NoTicket: own.NoTicket, FenceDoubt: own.FenceDoubt, Replica: own.Replica,
-		WasReady: own.WasReady, CheckFailed: own.CheckFailed && own.Serving}
+		WasReady: own.WasReady, CheckFailed: own.CheckFailed && own.Serving, Unverified: own.Unverified && !own.Serving}
 	c.durable(v, &r)
 	return r
 }

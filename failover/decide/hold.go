@@ -478,7 +478,7 @@ func (c *Core) onHealth(h Health) {
 		return
 	}
 	v.report.Ready, v.report.Unhealthy, v.leave = h.Ready && !(h.Standby && v.holder.Renews()), h.Unhealthy, h.Leave
-	v.report.FenceDoubt, v.report.CheckFailed = h.FenceDoubt, h.CheckFailed
+	v.report.FenceDoubt, v.report.CheckFailed, v.report.Unverified = h.FenceDoubt, h.CheckFailed, h.Unverified
 	if h.GaveUp == "" || v.gaveUp != "" {
 		return
 	}

@@ -75,6 +75,8 @@ type Report struct {
 	WasReady bool `pb:"13"` // see plan.Report; never set together with Ready, so it needs no further space
 
 	CheckFailed bool `pb:"14"` // see plan.Report; never set together with Ready or WasReady
+
+	Unverified bool `pb:"15"` // see plan.Report; never set together with Serving, so it needs no further space
 }
 
 // Renew asks voters to extend the sender's leases. Sent is by the sender's clock and comes back in the Ack.
@@ -396,6 +398,7 @@ type Health struct {
 	Standby    bool // Ready is about a standby, and says nothing of a tenure that has just begun
 
 	CheckFailed bool // see plan.Report
+	Unverified  bool // see plan.Report
 }
 
 // Order is an operator's order to move a service that this member holds.

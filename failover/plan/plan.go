@@ -48,6 +48,7 @@ type Report struct {
 	OpenError  string // why the replica cannot be opened; heartbeats do not carry it
 
 	CheckFailed bool // the active node is not ready because of a check, and not because a process has exited or was stopped
+	Unverified  bool // the verification of this standby has no result yet; no decision depends on it
 }
 
 // Service is everything that is known of one service.

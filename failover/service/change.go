@@ -64,7 +64,10 @@ func (s *Runner) ChangeSpec(next cluster.ServiceSpec) error {
 }
 
 func (s *Runner) adoptSpec(next cluster.ServiceSpec) {
-	s.setSpec(next)
+	was := s.Unverified()
+	if s.setSpec(next); s.Unverified() != was {
+		s.TellHealth()
+	}
 	if s.data != nil {
 		s.data.SpecChanged()
 	}

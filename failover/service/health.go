@@ -186,6 +186,10 @@ func (s *Runner) TellHealth() {
 	h.FenceDoubt = !s.RunsEverywhere() && len(s.Needs.Doubts()) > 0
 	h.Ready = s.health.up && !h.Unhealthy && !s.isRestarting() && !s.cycling.Load() && (!active || s.readyAt != 0) && (active || !s.Needs.awaitsChecks())
 	h.Ready = h.Ready && !(active && s.health.unchecked && len(s.Spec().Checks) > 0)
+	if active {
+		s.Needs.noteActive(s.Spec(), h.Ready)
+	}
+	h.Unverified = s.Unverified()
 	h.CheckFailed = active && !h.Ready && s.condemned.Load()
 	s.mu.Unlock()
 	s.w.Step(h)

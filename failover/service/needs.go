@@ -42,6 +42,8 @@ type Needs struct {
 
 	checks  map[string]agent.Status // by name
 	checked standbyVerdict
+
+	verified, served *cluster.ServiceSpec // see verified.go
 }
 
 // SetMissing takes note of a look at programs, users, directories and disks that has ended now. missing: what is not as it must be; "": nothing.

@@ -186,7 +186,8 @@ type Service struct {
 	Archives          List[Archive]    `json:"archives,omitempty"` // with a rewind block: one for each archiving node, without ranges, gaps and bookmarks
 	Regions           List[Region]     `json:"regions"`
 	Processes         List[Process]    `json:"processes"`
-	Listens           List[string]     `json:"listens,omitempty"` // the ports of its processes, from its active: ":80" for all addresses
+	Listens           List[string]     `json:"listens,omitempty"`     // the ports of its processes, from its active: ":80" for all addresses
+	ListensUDP        List[string]     `json:"listens_udp,omitempty"` // the same for UDP ports below 10000
 	Checks            List[Check]      `json:"checks"`
 	Operator          *OperatorState   `json:"operator_state"`
 	Jobs              List[Job]        `json:"jobs,omitempty"`          // drill and backups

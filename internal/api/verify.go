@@ -116,5 +116,8 @@ func (r *VerifyReport) Findings(state string) (out []VerifyFinding) {
 // ReasonVerifyFailed is the reason for which a service is not protected if its standby has failed a check that refuses moves.
 const ReasonVerifyFailed = "verify-failed"
 
+// ReasonVerifyPending is the reason for which a service is not protected until the verification of its standby has finished.
+const ReasonVerifyPending = "verify-pending"
+
 // ReasonQuorumAtRisk is the reason for which a service is not protected if a reachable member could not take part in a failover.
 const ReasonQuorumAtRisk = "quorum-at-risk"

@@ -231,15 +231,21 @@ const (
 	diagCgroup = 21 // INET_DIAG_CGROUP_ID
 )
 
-// Listener is a TCP socket that waits for connections.
+// Listener is a TCP socket that waits for connections, or an unconnected UDP socket.
 type Listener struct {
 	Addr   netip.Addr // the zero Addr: all addresses, of both families
 	Port   uint16
+	UDP    bool
 	Cgroup uint64 // of the process that has made it: the number of the directory (inode); 0: the kernel does not say
 }
 
-// Listeners returns those of this network namespace.
-func Listeners() ([]Listener, error) {
+// Listeners returns the TCP listeners of this network namespace.
+func Listeners() ([]Listener, error) { return listeners(unix.IPPROTO_TCP, tcpListen) }
+
+// UDPListeners returns the UDP listeners of this network namespace. It needs the kernel module udp_diag.
+func UDPListeners() ([]Listener, error) { return listeners(unix.IPPROTO_UDP, tcpClose) }
+
+func listeners(protocol, state uint8) ([]Listener, error) {
 	d, err := openDiag()
 	if err != nil {
 		return nil, err
@@ -247,12 +253,14 @@ func Listeners() ([]Listener, error) {
 	defer d.Close()
 	var out []Listener
 	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
-		q := diagQuery{family: family, protocol: unix.IPPROTO_TCP, states: 1 << tcpListen}
+		q := diagQuery{family: family, protocol: protocol, states: 1 << state}
 		req := nlmsg.Finish(q.request(sockDiagByFamily, unix.NLM_F_DUMP, make([]byte, diagIDSize)))
 		var found []Listener
 		err := d.Dump(req, sockDiagByFamily, func() { found = nil }, func(body []byte) {
 			if len(body) >= diagMsgSize {
-				found = append(found, listenerOf(body))
+				l := listenerOf(body)
+				l.UDP = protocol == unix.IPPROTO_UDP
+				found = append(found, l)
 			}
 		})
 		out = append(out, found...)
@@ -284,7 +292,7 @@ func listenerOf(body []byte) Listener {
 
 // Clashes says that two programs on one host could not have both of these.
 func (l Listener) Clashes(m Listener) bool {
-	if l.Port != m.Port {
+	if l.Port != m.Port || l.UDP != m.UDP {
 		return false
 	}
 	if !l.Addr.IsValid() || !m.Addr.IsValid() {

@@ -544,6 +544,8 @@ func reasonText(r string, v *api.Service) string {
 		return "disk-full: writes are failing because a volume is full"
 	case api.ReasonVerifyFailed:
 		return "verify-failed: " + clean(v.Standby) + " failed a check, so the service may not start there. Fix the cause, then run hanode verify"
+	case api.ReasonVerifyPending:
+		return "verify-pending: the checks of " + clean(v.Standby) + " have not finished. If this persists, run hanode verify"
 	case api.ReasonFenceDeviceUntested:
 		return "a fence device has not been tested yet"
 	case api.ReasonFenceUnverified:

@@ -473,6 +473,7 @@ var reasonTitles = map[string]string{
 	api.ReasonHeld:              "The failover limit is reached for %s.",
 	api.ReasonFenceUnverified:   "Fencing is not verified for %s.",
 	api.ReasonVerifyFailed:      "The standby of %s failed a check.",
+	api.ReasonVerifyPending:     "The standby of %s has not been verified yet.",
 	api.ReasonQuorumAtRisk:      "A failover of %s may fail.",
 	api.ReasonCheckFailed:       "A check of %s is failing.",
 	api.ReasonStartFailed:       "A start failed on the standby of %s.",

@@ -69,10 +69,11 @@ type Copies interface {
 
 // Report is the state of a service on this node.
 type Report struct {
-	Spec      *cluster.ServiceSpec // the one in use, which may be older than the cluster's
-	Processes []api.Process
-	Checks    []api.Check
-	Names     []api.DNSName
-	Listens   []string // the addresses on which it was last seen to listen
-	Down      string   // why it does not serve; "" if no reason is known
+	Spec       *cluster.ServiceSpec // the one in use, which may be older than the cluster's
+	Processes  []api.Process
+	Checks     []api.Check
+	Names      []api.DNSName
+	Listens    []string // the addresses on which it was last seen to listen
+	ListensUDP []string
+	Down       string // why it does not serve; "" if no reason is known
 }

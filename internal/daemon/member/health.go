@@ -113,6 +113,13 @@ func (h *health) run(ctx context.Context) error {
 	return nil
 }
 
+// running returns the gossip, or nil if it has not started.
+func (h *health) running() *gossip.Gossip {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.gossip
+}
+
 func (h *health) waitKeys(ctx context.Context) [][]byte {
 	t := time.NewTicker(100 * time.Millisecond)
 	defer t.Stop()
@@ -298,9 +305,7 @@ func (m *Member) Health() []membership.Health {
 		return nil
 	}
 	out := []membership.Health{{Health: h.measure(), Member: no[m.id], Alive: true, Known: true}}
-	h.mu.Lock()
-	g := h.gossip
-	h.mu.Unlock()
+	g := h.running()
 	if g == nil {
 		return out
 	}
@@ -308,7 +313,7 @@ func (m *Member) Health() []membership.Health {
 		if no[p.Node] == 0 {
 			continue
 		}
-		one := membership.Health{Health: p.Health, Member: no[p.Node], Alive: p.Alive, Known: p.Known, Age: p.Age}
+		one := membership.Health{Health: p.Health, Member: no[p.Node], Alive: p.Alive, Known: p.Known, Age: p.Age, LogFailed: p.LogFailed}
 		h.mu.Lock()
 		if c := h.clocks[p.Node]; c != nil {
 			one.ClockOffset = c.offset(m.ours(m.wall()))

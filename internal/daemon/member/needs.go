@@ -102,13 +102,13 @@ func (m *Member) probeConnection(ctx context.Context, no cluster.MemberNo, id cl
 	}
 }
 
-// NeedsMet reports whether no member has reported a failed connection or a stalled log. It is much cheaper than Health.
+// NeedsMet reports whether no member has reported a failed connection or a log that it cannot write. It is much cheaper than Health.
 func (m *Member) NeedsMet() bool {
 	if unconnected, stalled := m.needs.faults(); unconnected != 0 || stalled {
 		return false
 	}
-	m.health.mu.Lock()
-	g := m.health.gossip
-	m.health.mu.Unlock()
-	return g == nil || !slices.ContainsFunc(g.Members(), func(p gossip.MemberHealth) bool { return p.Health.Unconnected != 0 || p.Health.LogStalled })
+	g := m.health.running()
+	return g == nil || !slices.ContainsFunc(g.Members(), func(p gossip.MemberHealth) bool {
+		return p.Health.Unconnected != 0 || p.Health.LogStalled || p.LogFailed
+	})
 }

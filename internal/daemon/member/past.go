@@ -112,6 +112,8 @@ func (m *Member) logFailed(err error) {
 		if why := m.cfg.Dir.wasSetBack(); why != nil {
 			err = why
 		}
+	} else if g := m.health.running(); g != nil {
+		g.AnnounceLogFailure()
 	}
 	m.fatal(err)
 }

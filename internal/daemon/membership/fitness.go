@@ -21,6 +21,7 @@ type Health struct {
 	Known       bool          // it said something since this daemon started
 	Age         time.Duration // since it said so
 	ClockOffset time.Duration // its wall clock minus ours, about; 0 for this member
+	LogFailed   bool          // it has exited because it could not write to its Raft log
 }
 
 // Fitness returns what the health says about the profiles that the member can sustain.

@@ -84,6 +84,9 @@ func (n *Node) Applied(index uint64, cmd *state.Command, o state.Outcome) {
 	if o.Decision != 0 && n.moves != nil {
 		n.moves.Applied(n.m.StateNow(), o.Decision)
 	}
+	if cmd.Decision != nil { // the last steps of a move are recorded when the service is ready
+		wake(n.recheckNow)
+	}
 	n.news.applied(index)
 	if n.sites != nil && n.m.StateNow().LastGuest > 0 { // a cluster that was never linked wakes nobody
 		n.sites.Applied(index)

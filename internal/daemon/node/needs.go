@@ -37,6 +37,9 @@ func (n *Node) watchNeeds(ctx context.Context) error {
 		reachable := func(no cluster.MemberNo) bool { return st.Member(no) != nil && (no == c.Self() || c.Alive(no)) }
 		failed := map[string][]string{} // by pair of members
 		for _, h := range n.m.Health() {
+			if name := st.MemberName(h.Member); h.LogFailed && !reachable(h.Member) && st.Group.IsVoter(h.Member) {
+				look.raise(alarm.CannotVote.Do("check whether the disk that holds the state directory on "+name+" is read-only, full or faulty. The daemon there has exited, so start it after the repair"), name)
+			}
 			if !h.Alive || h.Age > healthLasts || !reachable(h.Member) {
 				continue
 			}

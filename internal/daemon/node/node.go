@@ -72,20 +72,19 @@ type Node struct {
 	roster
 	fencing
 
-	late        *rt.Histogram // of the loop's timer
-	metrics     *metrics
-	recheckSoon atomic.Bool      // the last verification of a standby is outdated
-	operator    *operate.Backend // answers people
-	moves       *status.Moves
-	incidents   *status.Incidents
-	conscience  conscience
-	alerts      *notify.Notifier // keeps the alarms that stand, and tells people of them
-	orders      orders
-	news        news
-	events      recentEvents
-	conns       *conns.Exchange // clients hear of a takeover by it
-	sites       *site.Sites     // clusters at other places
-	tickets     *tickets.Keeper // which site may serve
+	late       *rt.Histogram // of the loop's timer
+	metrics    *metrics
+	operator   *operate.Backend // answers people
+	moves      *status.Moves
+	incidents  *status.Incidents
+	conscience conscience
+	alerts     *notify.Notifier // keeps the alarms that stand, and tells people of them
+	orders     orders
+	news       news
+	events     recentEvents
+	conns      *conns.Exchange // clients hear of a takeover by it
+	sites      *site.Sites     // clusters at other places
+	tickets    *tickets.Keeper // which site may serve
 }
 
 // host is what a node uses of its machine. New opens it; the guard is another one when it has ended.
@@ -123,6 +122,7 @@ type signals struct {
 	urgent       chan struct{} // the log has admitted this run
 	announceNow  chan struct{}
 	reconcileNow chan struct{}
+	recheckNow   chan struct{} // the last verification of a standby may be outdated
 	lookNow      chan struct{} // a service has failed here
 	recordNow    chan struct{} // events may be waiting for the log
 	recording    chan struct{} // holds those that tell the log of a time line
@@ -137,7 +137,7 @@ func wake(ch chan struct{}) {
 }
 
 func newSignals() signals {
-	return signals{urgent: make(chan struct{}, 1), announceNow: make(chan struct{}, 1), reconcileNow: make(chan struct{}, 1), lookNow: make(chan struct{}, 1), recordNow: make(chan struct{}, 1), recording: make(chan struct{}, 8)}
+	return signals{urgent: make(chan struct{}, 1), announceNow: make(chan struct{}, 1), reconcileNow: make(chan struct{}, 1), recheckNow: make(chan struct{}, 1), lookNow: make(chan struct{}, 1), recordNow: make(chan struct{}, 1), recording: make(chan struct{}, 8)}
 }
 
 // New opens everything. It must be called on a fresh process: it makes the process punctual (locked memory here, real-time scheduling when Run has begun).

@@ -51,6 +51,8 @@ func (n *Node) lookAtPorts(ctx context.Context) (clash bool) {
 		n.log.Debug("cannot check whether the ports of the services are free", "err", err)
 		return false
 	}
+	udp, _ := conns.UDPListeners() // without udp_diag, only TCP ports are compared
+	found = append(found, udp...)
 	for _, s := range all {
 		own := s.CgroupIDs()
 		var mine, others []conns.Listener
@@ -65,7 +67,7 @@ func (n *Node) lookAtPorts(ctx context.Context) (clash bool) {
 		was := s.knownPorts()
 		if s.IsActive() {
 			s.Needs.SetTaken("")
-			if l := lasting(mine, s.Spec()); len(l) > 0 { // it may only just start
+			if l := lasting(exclusive(mine, others), s.Spec()); len(l) > 0 { // it may only just start
 				was = ports{l, n.m.Now(), uint64(s.Epoch())}
 				s.ports.Store(&was)
 			}
@@ -95,8 +97,9 @@ func (n *Node) learnPorts(ctx context.Context, all []*hosted) {
 			}
 			sv := st.Service(s.Name)
 			p := ports{at: n.m.Now(), epoch: sv.Epoch}
-			for _, text := range sv.Listens {
+			for i, text := range slices.Concat(sv.Listens, sv.ListensUDP) {
 				if l, err := conns.ParseListener(text); err == nil {
+					l.UDP = i >= len(sv.Listens)
 					p.listens = append(p.listens, l)
 				}
 			}
@@ -133,6 +136,15 @@ func (n *Node) servedElsewhere() map[cluster.ServiceNo]tenant {
 	})
 }
 
+// exclusive omits the UDP ports that a service does not need for itself: those that it shares with other programs, those of
+// multicast discovery, and the range from which media servers pick a free port for each call.
+func exclusive(mine, others []conns.Listener) []conns.Listener {
+	const ssdp, mdns, llmnr, firstMedia = 1900, 5353, 5355, 10000
+	return slices.DeleteFunc(mine, func(l conns.Listener) bool {
+		return l.UDP && (l.Port >= firstMedia || l.Port == ssdp || l.Port == mdns || l.Port == llmnr || l.Addr.IsMulticast() || slices.ContainsFunc(others, l.Clashes))
+	})
+}
+
 // lasting leaves out ports that a program got from the kernel: elsewhere it gets another one. One that a check asks was chosen.
 func lasting(all []conns.Listener, spec *cluster.ServiceSpec) (out []conns.Listener) {
 	from, to := 32768, 60999
@@ -154,6 +166,9 @@ func lasting(all []conns.Listener, spec *cluster.ServiceSpec) (out []conns.Liste
 func taken(need, others []conns.Listener) string {
 	for _, l := range need {
 		if slices.ContainsFunc(others, l.Clashes) {
+			if l.UDP {
+				return fmt.Sprintf("another program is using UDP port %d (ss -ulnp sport = :%d)", l.Port, l.Port)
+			}
 			return fmt.Sprintf("another program is listening on port %d (ss -tlnp sport = :%d)", l.Port, l.Port)
 		}
 	}
@@ -168,9 +183,11 @@ func (s *hosted) knownPorts() ports {
 }
 
 // listens is what the status of the active tells of a service.
-func (s *hosted) listens() (out []string) {
+func (s *hosted) listens(udp bool) (out []string) {
 	for _, l := range s.knownPorts().listens {
-		out = append(out, l.String())
+		if l.UDP == udp {
+			out = append(out, l.String())
+		}
 	}
 	return out
 }

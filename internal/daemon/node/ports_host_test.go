@@ -42,8 +42,8 @@ func TestPortsOfTheActiveNodeAreCheckedOnTheStandby(t *testing.T) {
 	})
 	s := active.byNo(1)
 	s.Needs.SetTaken("a port was taken while this node was a standby")
-	eventually(t, "the active node knows the port", func() bool { return !active.lookAtPorts(t.Context()) && len(s.listens()) > 0 })
-	r.equal("ports", s.listens(), []string{address})
+	eventually(t, "the active node knows the port", func() bool { return !active.lookAtPorts(t.Context()) && len(s.listens(false)) > 0 })
+	r.equal("ports", s.listens(false), []string{address})
 	r.equal("the obstacle on the active node", s.WhyUnready(), "")
 	eventually(t, "the standby finds the conflict", func() bool {
 		return standby.lookAtPorts(t.Context()) && strings.Contains(standby.byNo(1).WhyUnready(), "port 8080")

@@ -37,3 +37,19 @@ func TestAStandbySaysWhichPortAnotherProgramHas(t *testing.T) {
 		t.Error("it would take the service over without its port")
 	}
 }
+
+func TestOnlyAUDPPortThatTheServiceNeedsForItselfCanBeTaken(t *testing.T) {
+	udp := func(ports ...uint16) (out []conns.Listener) {
+		for _, port := range ports {
+			out = append(out, conns.Listener{Port: port, UDP: true})
+		}
+		return out
+	}
+	need := exclusive(udp(53, 5060, 5353, 10002), udp(53))
+	if why := taken(need, append(udp(53, 5353, 10002), conns.Listener{Port: 5060})); why != "" {
+		t.Errorf("its port is free: %s", why)
+	}
+	if why := taken(need, udp(5060)); !strings.Contains(why, "UDP port 5060") {
+		t.Errorf("its port is taken, and it says %q", why)
+	}
+}

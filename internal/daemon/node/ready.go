@@ -65,7 +65,7 @@ func (n *Node) lookAt(s *hosted) {
 // lookAtFiles is lookAt, and also watches the files that the last verification has read.
 func (n *Node) lookAtFiles(s *hosted) {
 	if n.operator.Verifier.FilesChanged(s.Name) {
-		n.recheckSoon.Store(true)
+		wake(n.recheckNow)
 	}
 	n.lookAt(s)
 }
@@ -144,7 +144,7 @@ func (n *Node) lookAround(ctx context.Context) error {
 		}
 		for _, s := range n.list() {
 			if s.isNewStandby() {
-				n.recheckSoon.Store(true)
+				wake(n.recheckNow)
 			}
 			s.probeReadiness(n.lookAtFiles)
 		}

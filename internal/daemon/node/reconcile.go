@@ -40,6 +40,7 @@ func (n *Node) reconcile(ctx context.Context) error {
 		} else {
 			n.clear(alarm.Spec, n.dir.Identity.Name)
 		}
+		wake(n.recheckNow)
 	}
 }
 

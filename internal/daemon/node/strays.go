@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	sweepEvery  = 15 * time.Second
+	sweepEvery  = 10 * time.Second
 	straySource = "ocf"
 )
 

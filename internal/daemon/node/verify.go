@@ -21,26 +21,44 @@ func (n *Node) keepVerifying(ctx context.Context) error {
 	return nil
 }
 
-// recheckUrgent is how long a new standby polls for its service to become active, so that it is verified at once.
-const recheckUrgent = 30 * time.Second
+// recheckFirst is the first pause while a standby waits for its service to become active. Each further pause is twice as long.
+const recheckFirst = 25 * time.Millisecond
 
 // keepRechecking verifies the standbys whenever the last result is outdated.
 func (n *Node) keepRechecking(ctx context.Context) error {
-	var urgent, rested, due time.Time
-	rt.Every(ctx, tendEvery, func() {
-		now := time.Now()
-		if n.recheckSoon.Swap(false) {
-			urgent = now.Add(recheckUrgent)
+	t := rt.NewTicker(healthEvery)
+	defer t.Stop()
+	var again <-chan time.Time
+	for pause := recheckFirst; ; pause = min(2*pause, healthEvery) {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-n.recheckNow:
+			pause = recheckFirst
+		case <-again:
+		case <-t.C:
+			t.Next()
 		}
-		if now.Before(due) && (now.After(urgent) || now.Before(rested)) {
-			return
+		began := time.Now()
+		if again = nil; n.operator.Verifier.Recheck(ctx) && pause < healthEvery {
+			again = time.After(pause)
 		}
-		if !n.operator.Verifier.Recheck(ctx) {
-			urgent = time.Time{}
+		took := time.Since(began)
+		rest := 20 * took // rounds get 5% of the time, or half of it while protection waits for them
+		for _, s := range n.list() {
+			if s.IsActive() {
+				continue
+			}
+			was := s.Unverified()
+			if s.SetVerified(n.operator.Verifier.Verified(s.Name)); was {
+				rest = took
+			}
 		}
-		rested, due = now.Add(20*time.Since(now)), now.Add(healthEvery-tendEvery/2) // urgent rounds get 5% of the time
-	})
-	return nil
+		select {
+		case <-ctx.Done():
+		case <-time.After(min(rest, healthEvery-took)):
+		}
+	}
 }
 
 // takeoverObstacle returns why a service would not start on this standby, or "". It scans the ports again.

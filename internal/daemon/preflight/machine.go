@@ -79,6 +79,9 @@ func executable(path, _ string) error {
 		return fmt.Errorf("%s is a directory", path)
 	}
 	if err := unix.Access(path, unix.X_OK); err != nil {
+		if fs := new(unix.Statfs_t); unix.Statfs(path, fs) == nil && fs.Flags&unix.ST_NOEXEC != 0 {
+			return fmt.Errorf("%s is on a file system that is mounted with noexec (remount it with exec)", path)
+		}
 		return fmt.Errorf("%s is not executable (run chmod +x on it)", path)
 	}
 	return nil

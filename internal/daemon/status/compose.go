@@ -102,7 +102,7 @@ func (in *inputs) addServiceHere(out *api.Service) {
 		out.Processes, out.Checks, out.Names = r.Processes, r.Checks, r.Names
 		out.Note = noteHere(out, in.self, r.Down)
 		if out.Active == in.self && out.State != api.StateStopping {
-			out.Listens = r.Listens
+			out.Listens, out.ListensUDP = r.Listens, r.ListensUDP
 		}
 	}
 	if here.replica != nil && out.State != api.StateAway { // site status describes the replicas of such a service

@@ -71,7 +71,8 @@ func ServiceStatus(c *snapshot.Detail, view *plan.View, s *state.Service) api.Se
 	_, total, _, quorum := c.Quorum()
 	isolated := !alive && !quorum && out.State != api.StateHeld && out.State != api.StateStopped && missing(c.Snapshot) != ""
 	spareVote := hasSpareVote(c, view, h.Node)
-	proven := claim.ActiveStandby{SpareVote: claim.Current(spareVote), Automatic: claim.Current(o.Protected),
+	verified := !f.Reports[o.Standby].Unverified
+	proven := claim.ActiveStandby{SpareVote: claim.Current(spareVote), Automatic: claim.Current(o.Protected), StandbyVerified: claim.Current(verified),
 		ActiveReady: readiness(view, f, h.Node), StandbyReady: readiness(view, f, o.Standby)}.Protection(view.Timing.Kick)
 	out.Protection = api.Degraded
 	withoutData := out.State == api.StateStopped && s.Lock.Data && s.AwaitsFirstStart() && s.Lock.Forced == 0
@@ -101,6 +102,8 @@ func ServiceStatus(c *snapshot.Detail, view *plan.View, s *state.Service) api.Se
 		out.ProtectionReasons = append(out.ProtectionReasons, api.ReasonOneVote)
 	case o.Protected && !spareVote: // a failover would work, but the active node depends on another member for its quorum
 		out.ProtectionReasons = append(out.ProtectionReasons, api.ReasonNoSpareVote)
+	case out.State == api.StateActive && o.Protected && !verified:
+		out.ProtectionReasons = append(out.ProtectionReasons, api.ReasonVerifyPending)
 	case out.State == api.StateActive && proven.Holds():
 		out.Protection = proven.String()
 	}

@@ -17,7 +17,7 @@ func addVerifyFailures(st *api.Status, failures []api.VerifyFinding) {
 			continue
 		}
 		degrade := func(reason string) {
-			if v.Protection == api.Protected {
+			if v.Protection == api.Protected || slices.Contains(v.ProtectionReasons, api.ReasonVerifyPending) {
 				v.SetOutlook(v.Outlook, "failover to "+v.Standby+" may fail")
 			}
 			v.Protection, v.ProtectionReasons = api.Degraded, append(v.ProtectionReasons, reason)
@@ -27,6 +27,7 @@ func addVerifyFailures(st *api.Status, failures []api.VerifyFinding) {
 		}
 		if slices.ContainsFunc(failures, func(f api.VerifyFinding) bool { return f.Service == v.Name && f.Member == v.Standby }) {
 			degrade(api.ReasonVerifyFailed)
+			v.ProtectionReasons = slices.DeleteFunc(v.ProtectionReasons, func(r string) bool { return r == api.ReasonVerifyPending })
 		}
 	}
 }

@@ -68,6 +68,9 @@ func run(ctx context.Context, c collect.Command) (verify.Exit, error) {
 
 // collect returns the facts of this node. It runs only commands from this node's own spec.
 func (v *Verifier) collect(ctx context.Context, r api.VerifyFactsRequest) *verify.Node {
+	if !r.BeforeMove {
+		v.retry.Store(true)
+	}
 	return v.collectFor(ctx, r, false)
 }
 

@@ -30,6 +30,17 @@ type checked struct {
 	at       time.Time
 	lasts    time.Duration
 	backoff  time.Duration // after incomplete results
+
+	finished   *cluster.ServiceSpec // at the last complete result as a standby
+	unfinished int                  // attempts since then
+}
+
+// Verified returns the spec with which this standby last finished the checks of a service, or nil. Only the caller of Recheck may use it.
+func (v *Verifier) Verified(service string) *cluster.ServiceSpec {
+	if c := v.checked[service]; c != nil && c.unfinished < 2 { // a busy machine can miss one timeout
+		return c.finished
+	}
+	return nil
 }
 
 // failuresHere counts the failures of this node that end protection, by service.
@@ -52,6 +63,7 @@ func (v *Verifier) FilesChanged(service string) bool {
 // outdated returns the services whose last result on this node is no longer evidence, and whether each has an active node.
 func (v *Verifier) outdated(st *state.State) map[string]bool {
 	due, kept, failures := map[string]bool{}, map[string]*checked{}, v.failuresHere(v.current().Open)
+	retry := v.retry.Swap(false)
 	for i := range st.Services {
 		s := &st.Services[i]
 		sv, c, active := st.Compiled().Service(s.Name), v.checked[s.Name], st.MemberName(s.Lock.Holder.Node)
@@ -59,7 +71,13 @@ func (v *Verifier) outdated(st *state.State) map[string]bool {
 			continue
 		}
 		if c == nil || c.spec != sv && !reflect.DeepEqual(c.spec, sv) {
-			c = &checked{passed: verify.Passed{}}
+			c = &checked{passed: verify.Passed{}, finished: v.Verified(s.Name)}
+		}
+		if active == v.Self {
+			c.finished, c.unfinished = nil, 0
+		}
+		if retry && c.unfinished > 0 {
+			c.lasts = 0
 		}
 		if _, unchanged := v.inputs.Load(s.Name); c.active != active || c.failures != failures[s.Name] || !unchanged || !slices.Equal(c.ignore, st.Compiled().VerifyIgnore) {
 			c.lasts = 0
@@ -142,9 +160,16 @@ func (v *Verifier) Recheck(ctx context.Context) (pending bool) {
 		c.at, c.failures = f.Now, failures[name]
 		v.inputs.Store(name, d)
 		switch {
+		case c.active == v.Self:
+		case verify.Finished(c.spec, c.ignore, v.Self, d):
+			c.finished, c.unfinished = c.spec, 0
+		default:
+			c.unfinished++
+		}
+		switch {
 		case c.failures > 0 && d.Why == "":
 			c.lasts = retryFailed
-		case here.Interrupted || slices.ContainsFunc(f.Nodes, func(n *verify.Node) bool { return n.Services[name] != nil && n.Services[name].Why != "" }):
+		case here.Interrupted || c.unfinished > 0 || slices.ContainsFunc(f.Nodes, func(n *verify.Node) bool { return n.Services[name] != nil && n.Services[name].Why != "" }):
 			c.backoff = min(max(2*c.backoff, retryFailed), recheck) // each attempt may leave a thread in a hung file system
 			c.lasts = c.backoff
 		default:

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -35,6 +36,7 @@ type Verifier struct {
 	turn    chan struct{}       // held during a verification, so that the collectors' load is bounded
 	checked map[string]*checked // by service; only for Recheck
 	inputs  sync.Map            // by service: the *verify.Deployment of its last recheck, until one of its files changes
+	retry   atomic.Bool         // a full verification has run, so unfinished rechecks are repeated without their backoff
 	store
 }
 

@@ -112,7 +112,7 @@ var programChecks = []Check{
 		defect(func(p *Program) Fact[string] { return p.NoExec }, false)},
 	{"program.permission", "The user of each process may execute its program", "correct the owner or the mode", Blocking, commandNodes,
 		defect(func(p *Program) Fact[string] { return p.Access }, true)},
-	{"program.directory-permission", "The user of each process may enter its working directory", "correct the owner or the mode", Advisory, commandNodes,
+	{"program.directory-permission", "The user of each process may enter its working directory", "correct the owner or the mode", Blocking, commandNodes,
 		defect(func(p *Program) Fact[string] { return p.WorkDir }, true)},
 	{"program.not-writable", "No program is writable by all users", "run chmod o-w on it", Advisory, commandNodes,
 		defect(func(p *Program) Fact[string] { return p.Writable }, false)},

@@ -70,6 +70,14 @@ func Recheck(open []api.VerifyFinding, facts Facts, node string, services map[st
 	return open
 }
 
+// Finished reports whether a standby has a result for every check of a service that could end protection.
+func Finished(sv *cluster.ServiceSpec, ignore []string, node string, d *Deployment) bool {
+	return d.Why == "" && !slices.ContainsFunc(sv.Verifies, func(v cluster.VerifySpec) bool {
+		return v.RunsOn(false) && v.Severity != "warn" && !d.User[v.Name].Known &&
+			!ignored(ignore, &api.VerifyFinding{Check: userPrefix + sv.Name + "." + v.Name, Service: sv.Name, Member: node})
+	})
+}
+
 // StillInSpec omits the failures of services, nodes and verify blocks that a spec no longer has, and those that it ignores.
 func StillInSpec(open []api.VerifyFinding, sp *cluster.Spec) []api.VerifyFinding {
 	blocks := userChecks(sp)

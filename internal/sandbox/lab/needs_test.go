@@ -21,14 +21,20 @@ service "app" {
     start = ["/srv/bin/app", "-MIO::Socket::INET", "-e", "` + listenScript + `"]
     user  = "app"
     dir   = "/srv/work"
+
+    environment_file = "/etc/app.env"
+  }
+  verify "license" {
+    exec = ["/usr/bin/test", "-r", "/etc/app.license"]
   }
 }
 `
 
 const (
-	listenScript    = `$s = IO::Socket::INET->new(LocalPort => 5432, Listen => 5, ReuseAddr => 1) or die; sleep`
+	listenScript    = `$s = IO::Socket::INET->new(LocalPort => 5432, Listen => 5, ReuseAddr => 1) or die; ` + udpScript
+	udpScript       = `$u = IO::Socket::INET->new(LocalPort => 5060, Proto => q(udp)) or die; sleep`
 	installListener = "install -D /usr/bin/perl /srv/bin/app"
-	prepareListener = installListener + " && mkdir -p /srv/work && echo app:x:4242:4242::/:/bin/false >> /etc/passwd && " +
+	prepareListener = installListener + " && mkdir -p /srv/work && touch /etc/app.env /etc/app.license && echo app:x:4242:4242::/:/bin/false >> /etc/passwd && " +
 		"ip link add clients up type veth peer name switch && ip link set switch up && ip address add 10.0.9.1/24 dev clients"
 )
 
@@ -48,6 +54,7 @@ var memberNeeds = []brokenNeed{
 	firewalled("tls-reset", "input", "tcp dport 7400 @ih,0,16 0x1603 reject with tcp reset", "TCP connections fail from . to HOST"),
 	firewalled("udp", "output", "udp dport 7400 drop", "HOST is unreachable"),
 	{"log", "echo 2s > /etc/slow-log", "rm /etc/slow-log", "HOST cannot write to its Raft log"},
+	{"log-error", `prlimit --fsize=0 --pid $(ss -Htlnp sport = :7400 | grep -oP 'pid=\K\d+' | head -1)`, "true", "HOST cannot write to its Raft log"},
 }
 
 // whileRunning breaks a need with a shell script that runs in the background.
@@ -71,9 +78,14 @@ var standbyNeeds = []brokenNeed{
 	whileRunning("hung-file-system", "exec 9<>/dev/fuse; mount -i -t fuse -o fd=9,rootmode=40000,user_id=0,group_id=0 hung /srv/work; exec sleep 60",
 		"umount -lc /srv/work", "HOST is not ready.*hung"),
 	{"interface", "ip link set clients down", "ip link set clients up", "HOST is not ready.*clients"},
+	{"environment-file", "rm /etc/app.env", "touch /etc/app.env", "app on HOST.*/etc/app.env"},
+	{"verify-block", "rm /etc/app.license", "touch /etc/app.license", "app on HOST.*/usr/bin/test"},
+	{"interpreter", "rm /srv/bin/app; echo '#!/bin/missing' | install /dev/stdin /srv/bin/app", installListener, "HOST.*/bin/missing"},
+	{"udp-port", "setsid perl -MIO::Socket::INET -e '" + udpScript + "' >/dev/null 2>&1 & echo $! > rival", "kill $(cat rival)", "HOST is not ready.*UDP port 5060"},
+	{"directory-permission", "chmod 700 /srv/work", "chmod 755 /srv/work", "app on HOST.*/srv/work"},
 	{"directory", "rmdir /srv/work", "mkdir /srv/work", "HOST is not ready.*/srv/work"},
 	{"parent-directory", "chmod 700 /srv/bin", "chmod 755 /srv/bin", "app on HOST.*/srv/bin"},
-	{"noexec", "mount --bind -o noexec /srv/bin /srv/bin", "umount -l /srv/bin", "HOST.*/srv/bin/app"},
+	{"noexec", "mount --bind -o noexec /srv/bin /srv/bin", "umount -l /srv/bin", "HOST is not ready.*/srv/bin/app.*noexec"},
 	{"volume-server", "echo 1 > $(cat /var/lib/hanode/cgroup)/app.volumes/cgroup.freeze", "echo 0 > $(cat /var/lib/hanode/cgroup)/app.volumes/cgroup.freeze", "volume server\\|HOST.*in sync"},
 	{"program", "rm /srv/bin/app", installListener, "HOST is not ready.*/srv/bin/app"},
 	{"library", strings.ReplaceAll(removeLibrary, "/usr/local/bin", "/srv/bin"), installListener, "app on HOST.*libq.so.6"},
@@ -86,29 +98,70 @@ var standbyNeeds = []brokenNeed{
 	{"replica", "mount -t tmpfs none /srv/.hanode-app", "umount /srv/.hanode-app", "HOST is not ready.*replica"},
 }
 
-func TestVerifyEachBrokenNeedEndsProtection(t *testing.T) {
-	onlyForVerify(t)
+const (
+	dummyAgent  = "/usr/lib/ocf/resource.d/heartbeat/Dummy"
+	dummyScript = `#!/bin/sh
+case $1 in
+meta-data) echo '<resource-agent name="Dummy"><actions><action name="start"/><action name="stop"/><action name="monitor"/></actions></resource-agent>' ;;
+start) touch /run/started ;;
+stop) rm -f /run/started ;;
+monitor) test -e /run/started -o -e /run/stuck || exit 7 ;;
+esac`
+)
+
+// agentNeeds have their own cluster, because an agent may create files, which turns other failures into warnings.
+var agentNeeds = []brokenNeed{
+	{"agent", "chmod -x " + dummyAgent, "chmod +x " + dummyAgent, "HOST is not ready.*Dummy"},
+	{"resource", "touch /run/stuck", "rm /run/stuck", "HOST.*is active outside"},
+}
+
+// needsOffice is a cluster whose service is active on a.
+func needsOffice(t *testing.T, blocks string) *office {
 	o := forecastOffice(t, 30*time.Minute)
-	for host, unit := range map[string]string{nodeA: "hanode", nodeB: "hanode", witnessHost: "hanode-witness"} {
-		o.types(host, prepareListener)
-		o.types(host, fmt.Sprintf(`sed -i '/^ExecStart=/i Environment=HANODE_FAULT_DISK=/etc/slow-log' $(ls {/etc,/usr/lib}/systemd/system/%s.service 2>/dev/null) && systemctl restart %[1]s`, unit))
+	for _, host := range []string{nodeA, nodeB, witnessHost} {
+		o.saves(host, dummyAgent, dummyScript)
+		o.types(host, prepareListener+" && chmod +x "+dummyAgent)
+		o.types(host, fmt.Sprintf(`sed -i '/^ExecStart=/i Environment=HANODE_FAULT_DISK=/etc/slow-log' $(ls {/etc,/usr/lib}/systemd/system/%s.service 2>/dev/null) && systemctl restart %[1]s`, daemonUnitOf(host)))
 		o.sees(nodeA, "hanode status", "quorum 3/3", time.Minute)
 	}
-	o.addsService(forecastCase{service: "app", spec: listeningService})
-	o.breaks(witnessHost, nodeA, memberNeeds)
-	for _, pair := range [][2]string{{nodeB, nodeA}, {nodeA, nodeB}} {
-		t.Run(pair[0]+"-guard", func(t *testing.T) { // it is replaced, so protection does not end
-			at := *o
-			at.T = t
-			const guard = "$(find $(cat /var/lib/hanode/cgroup)/@guard -name cgroup.procs | xargs cat)"
-			at.types(pair[0], "echo "+guard+" > guard.pid; kill -STOP $(cat guard.pid)")
-			at.sees(pair[0], `sleep 0.3; test `+guard+` -ne $(cat guard.pid) && hanode alarm list`, "guard", 15*time.Second)
-		})
-		o.breaks(pair[1], pair[0], activeNeeds)
-		o.breaks(pair[0], pair[1], standbyNeeds)
-		o.breaks(pair[0], pair[1], memberNeeds)
+	o.addsService(forecastCase{service: "app", spec: strings.Replace(listeningService, "  verify ", blocks+"\n  verify ", 1)})
+	return o
+}
+
+func daemonUnitOf(host string) string {
+	if host == witnessHost {
+		return "hanode-witness"
+	}
+	return "hanode"
+}
+
+// Each subtest has its own cluster, and spends most of its time waiting.
+func TestVerifyEachBrokenNeedEndsProtection(t *testing.T) {
+	onlyForVerify(t)
+	t.Run("agent", func(t *testing.T) {
+		o := needsOffice(t, `process "dummy" { ocf = "heartbeat:Dummy" }`)
+		o.breaks(nodeB, nodeA, agentNeeds)
 		o.protects("app")
-		o.types(pair[1], "hanode switchover app --yes")
+		o.types(nodeA, "hanode switchover app --yes")
+		o.breaks(nodeA, nodeB, agentNeeds)
+	})
+	for host, other := range map[string]string{nodeA: nodeB, nodeB: nodeA, witnessHost: nodeA} {
+		t.Run("voter-"+host, func(t *testing.T) { needsOffice(t, "").breaks(host, other, memberNeeds) })
+		if host == witnessHost {
+			continue
+		}
+		t.Run("standby-"+host, func(t *testing.T) {
+			o := needsOffice(t, "")
+			if host == nodeA {
+				o.types(nodeA, "hanode switchover app --yes")
+			}
+			const guard = "$(find $(cat /var/lib/hanode/cgroup)/@guard -name cgroup.procs | xargs cat)" // it is replaced, so protection does not end
+			o.types(host, "echo "+guard+" > guard.pid; kill -STOP $(cat guard.pid)")
+			o.sees(host, `sleep 0.3; test `+guard+` -ne $(cat guard.pid) && hanode alarm list`, "guard", 15*time.Second)
+			o.breaks(other, host, activeNeeds)
+			o.breaks(host, other, standbyNeeds)
+			o.types(other, "hanode wait app --for protected --timeout 50s && hanode switchover app --yes")
+		})
 	}
 }
 
@@ -121,7 +174,7 @@ func (o *office) breaks(host, observer string, needs []brokenNeed) {
 			at.sees(observer, "hanode status", "PROTECTED", time.Minute)
 			at.types(host, n.plant)
 			began := time.Now()
-			defer at.types(host, n.undo+"; "+map[bool]string{true: "true", false: "systemctl start hanode"}[host == witnessHost]) // a node with a stalled log exits
+			defer at.types(host, n.undo+"; systemctl start "+daemonUnitOf(host)) // a member that cannot write its log exits
 			at.sees(observer, fmt.Sprintf(`sleep 0.3; s=$(hanode status; hanode alarm list --json); echo "$s"; ! grep -q PROTECTED <<<"$s" && grep -q '%s' <<<"$s" && echo NOTICED`,
 				strings.ReplaceAll(n.alarm, "HOST", host)), "NOTICED", 15*time.Second)
 			t.Logf("noticed after %.1f s", time.Since(began).Seconds())

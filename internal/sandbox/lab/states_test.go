@@ -265,6 +265,7 @@ func TestEveryStateHasACommandThatLeadsOut(t *testing.T) {
 	known["reason disk-full"] = true      // see TestAServiceWithAFullVolumeIsNotProtected
 	known["reason quorum-at-risk"] = true // see TestVerifyEachBrokenNeedEndsProtection
 	known["reason check-failed"] = true   // see TestAServiceThatItsStandbyCannotReachIsNotProtected
+	known["reason verify-pending"] = true // see TestAManualVerificationRepeatsAnUnfinishedCheck
 	known["reason verify-failed"] = true  // see TestVerifyFindsFaultsAndRefusesAMove
 	for _, w := range rows {
 		// These reasons need two sites: see TestThePageAboutTwoSites and site_status_test.go.

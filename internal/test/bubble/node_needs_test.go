@@ -5,10 +5,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
@@ -153,6 +156,97 @@ func TestANewStandbyIsVerifiedWithinASecond(t *testing.T) {
 			}
 			unlicensed.Store("")
 			reasonWithin15s(w, api.ReasonVerifyFailed, false, a, b)
+		}
+	})
+}
+
+func TestAStandbyProtectsNothingUntilItIsVerified(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		var status atomic.Int32
+		status.Store(1)
+		w.OnProgram("license", func(c bubble.Call) (int, string) {
+			if c.Node == "a" {
+				return 0, ""
+			}
+			time.Sleep(2 * time.Second)
+			return int(status.Load()), ""
+		})
+		nodes := w.Site("paris", "a", "b", "w")[:2]
+		a, both := nodes[0], dbSpec(`verify "license" { exec = ["/bin/true", "license"] }`, "")
+		addStandby := func() {
+			a.Apply(strings.Replace(both, `, "b"]`, "]", 1))
+			time.Sleep(6 * time.Second)
+			applied := make(chan struct{})
+			go func() { defer close(applied); a.Apply(both) }()
+			defer func() { <-applied }()
+			for range 100 {
+				time.Sleep(100 * time.Millisecond)
+				for _, m := range nodes {
+					if m.Service("db").Protection == api.Protected {
+						w.Fatalf("%s shows db as protected, and its check has the status %d", m.Name, status.Load())
+					}
+				}
+			}
+		}
+		addStandby()
+		status.Store(-1) // killed, so there is no result
+		addStandby()
+		reasonWithin15s(w, api.ReasonVerifyPending, true, nodes...)
+		w.Kill(a)
+		w.Until("the unverified standby takes over", func() bool { return nodes[1].Service("db").Active == "b" })
+	})
+}
+
+func TestAManualVerificationRepeatsAnUnfinishedCheck(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		var status atomic.Int32
+		status.Store(-1)
+		w.OnProgram("license", func(bubble.Call) (int, string) { return int(status.Load()), "" })
+		a := w.Site("paris", "a", "b", "w")[0]
+		a.Apply(dbSpec(`verify "license" { exec = ["/bin/true", "license"] }`, ""))
+		time.Sleep(35 * time.Second)
+		reasonWithin15s(w, api.ReasonVerifyPending, true, a)
+		status.Store(0)
+		bubble.Do(a, api.OpVerify, api.VerifyRequest{})
+		reasonWithin15s(w, api.ReasonVerifyPending, false, a)
+	})
+}
+
+// makeLogReadOnly replaces the daemon's descriptor of its Raft log with one that cannot write.
+func makeLogReadOnly(w *bubble.World, m *bubble.Machine) {
+	path, err := filepath.EvalSymlinks(m.StateDir + "/raft/raft.db")
+	w.Must(err)
+	links, _ := filepath.Glob("/proc/self/fd/*")
+	for _, link := range links {
+		if target, _ := os.Readlink(link); target == path {
+			fd, _ := strconv.Atoi(filepath.Base(link))
+			f, err := os.Open(path)
+			w.Must(err)
+			defer f.Close()
+			w.Must(unix.Dup3(int(f.Fd()), fd, unix.O_CLOEXEC))
+			return
+		}
+	}
+	w.Fatalf("%s has no open Raft log", m.Name)
+}
+
+func TestTheOtherNodesNameAStateDiskThatBecameReadOnly(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b, witness := startDB(w, "", "")
+		for _, pair := range [][2]*bubble.Machine{{witness, a}, {b, a}, {a, b}} {
+			broken, observer := pair[0], pair[1]
+			time.Sleep(10 * time.Second)
+			makeLogReadOnly(w, broken)
+			if time.Sleep(15 * time.Second); broken.Up() || !hasAlarm(observer, alarm.CannotVote, broken.Name+" cannot write") {
+				w.Fatalf("the log of %s is read-only, and the alarms are %+v", broken.Name, observer.Status().Alarms)
+			}
+			broken.Start()
+			time.Sleep(5 * time.Second)
+			reasonWithin15s(w, api.ReasonQuorumAtRisk, false, a, b)
+		}
+		w.Kill(witness)
+		if time.Sleep(10 * time.Second); hasAlarm(b, alarm.CannotVote, "") {
+			w.Error("a later outage is blamed on the disk")
 		}
 	})
 }

@@ -140,6 +140,8 @@ var table = []entry{
 	{suite, "claims", "30 min", "Random faults in simulated time, acting on what the status claims", "", []step{
 		{packages: sim, run: "^TestEveryClaimComesTrue$", timeout: "3h", flags: "-cpu 1 -claims.seed ${SEED:-1} -claims.states ${STATES:-100000}"},
 		{packages: "./internal/test/operations", run: "^TestClaimsHoldWhenActedOn$", timeout: "1h", flags: "-walk.seed ${SEED:-1} -walk.seeds ${RUNS:-100}"}}},
+	{suite, "needs", "7 min", "Breaks each need of a failover on each member", "nftables, perl", []step{
+		{env: "HANODE_VERIFY=1", packages: lab, run: "^TestVerifyEachBrokenNeedEndsProtection$", timeout: "30m", flags: "-parallel 6"}}},
 	{suite, "verify", "25 min", "hanode verify with real faults and programs, and its cost", debian + ", " + history, []step{
 		{shell: `[ -n "$HANODE_RELEASED" ] || ` + buildRelease("34251dde").shell},
 		{env: debs + "HANODE_VERIFY=${SERVICES:-20} HANODE_RELEASED=${HANODE_RELEASED:-$PWD/bin/34251dde/hanode}",

@@ -168,6 +168,7 @@ func (a *app) matching(pattern string) (paths []string) {
 		return []string{pattern}
 	}
 	dir := filepath.Dir(pattern)
+	a.dependsOn(a.service, dir+"/")
 	found, _ := filepath.Glob(filepath.Join(a.stored(a.resolve(dir)), filepath.Base(pattern))) // a malformed pattern matches nothing
 	for _, p := range found {
 		if name := filepath.Base(p); name[0] != '.' && !isDir(p) {
@@ -204,6 +205,7 @@ func (a *app) listen(word string) {
 func (a *app) socketDirs(dirs ...string) {
 	a.out.NoRunDir = verify.Known("")
 	for _, dir := range dirs {
+		a.dependsOn(a.service, dir)
 		if real := a.resolve(dir); filepath.IsAbs(dir) && a.volumeOf(real) == nil && !isDir(real) {
 			a.out.NoRunDir.Value = dir
 		}

@@ -27,6 +27,7 @@ func (c *collection) program(ctx context.Context, sv *cluster.ServiceSpec, p *cl
 	out := verify.Program{Process: p.Name, EnvFile: verify.Known(""), EnvDigest: verify.Known("")}
 	argv := cluster.Program(p.Start)
 	if p.Systemd != "" {
+		c.dependsOn(sv, c.Root+"/run/systemd/generator/") // each daemon-reload recreates it
 		argv = cluster.Program(c.UnitCommand(p.Systemd))
 	}
 	if p.OCF != "" {
@@ -53,8 +54,10 @@ func (c *collection) program(ctx context.Context, sv *cluster.ServiceSpec, p *cl
 	}
 	c.dependsOn(sv, argv[0])
 	path := c.resolve(argv[0])
-	for dir := filepath.Dir(path); dir != "/"; dir = filepath.Dir(dir) {
-		c.dependsOn(sv, dir)
+	for _, dir := range []string{filepath.Dir(path), c.resolve(p.Dir)} {
+		for ; dir != "/"; dir = filepath.Dir(dir) {
+			c.dependsOn(sv, dir)
+		}
 	}
 	b := once(c, "executable "+path, func() executable { return c.executable(path) })
 	c.dependsOn(sv, b.shebang...)

@@ -26,6 +26,9 @@ func (c *collection) deployment(ctx context.Context, s Service) verify.Deploymen
 	if len(sv.Processes) > 0 {
 		c.dependsOn(sv, systemInputs...)
 	}
+	for _, d := range sv.FileSystems() {
+		c.dependsOn(sv, d.Device)
+	}
 	for _, v := range sv.Verifies {
 		if s.AllBlocks && v.RunsOn(s.Active) {
 			c.dependsOn(sv, v.Exec...)
