@@ -19,7 +19,8 @@ func (c *Core) lostBy(v *service, g lock.Grant) string {
 		NeverServed: s.Lock.Epoch == 0 || c.st.NeverServed(s), Flushed: release.drained(), FlushedAtShutdown: c.st.FlushedAtShutdown(s)}
 	p.Stale = c.facts(v).Stale(g.To.Node)
 	p.Recreated = s.Lock.Holder.Node != 0 && s.Lock.Holder.Inc == 0 && p.Spec != nil && len(p.Spec.Volumes) > 0 && s.Files > 1
-	recovered := s.Lock.Holder.Node == 0 && s.Lock.Forced != 0 && s.Lock.Forced == s.Lock.Epoch
+	last := c.st.Decision(s.LastMove) // a site claim raises the epoch without a move
+	recovered := s.Lock.Holder.Node == 0 && s.Lock.Forced != 0 && (last == nil || last.EpochTo < s.Lock.Forced)
 	p.Forked = c.st.ForkCount > 0 && (recovered || s.Since == 0 && s.AwaitsFirstStart())
 	if len(g.Reports) > 0 {
 		p.CachesLost = plan.WhyAllLostWrites(&s.Lock)

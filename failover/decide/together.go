@@ -106,7 +106,7 @@ func (c *Core) giveWay(view *plan.View, v *service) bool {
 
 // followedMove returns the planned move of a required service that has made the active node release a service, or nil.
 func (c *Core) followedMove(s *state.Service, f *plan.Service) *plan.PlannedMove {
-	if f.Spec == nil || f.By != "policy" || f.Kind == "drain" {
+	if f.Spec == nil || f.By != "policy" || f.Kind == "drain" || f.Reports[s.Lock.Holder.Node].Unhealthy {
 		return nil
 	}
 	for _, name := range f.Spec.Requires {
@@ -115,6 +115,9 @@ func (c *Core) followedMove(s *state.Service, f *plan.Service) *plan.PlannedMove
 			continue
 		}
 		d := c.st.Decision(required.LastMove)
+		if d != nil && d.Kind == "switchover" && d.OrderedBy == "policy" && len(c.st.Compiled().Service(name).Processes) == 0 {
+			continue // an address that follows a failure is recorded as a switchover too
+		}
 		if d != nil && d.From == c.st.MemberName(s.Lock.Holder.Node) && (d.Kind == "switchover" || d.Kind == "drain" || d.Kind == "failback") {
 			return &plan.PlannedMove{Service: name, Kind: d.Kind, By: d.OrderedBy, Reason: d.Reason}
 		}

@@ -94,7 +94,7 @@ func (s *Runner) judgeChecks(news string) {
 	switch {
 	case ready && active:
 		if !s.checkIsFailing() {
-			s.condemned.Store(false)
+			s.checkFailed.Store(false)
 		}
 		s.noteReady(news)
 		s.noteUpEverywhere()
@@ -103,7 +103,7 @@ func (s *Runner) judgeChecks(news string) {
 	case ready:
 		s.noteWell()
 	case failed && judging && active && !ill && !s.halted.Load():
-		s.condemned.Store(true)
+		s.checkFailed.Store(true)
 		s.condemn(why, s.onFailureOf(all))
 	}
 }

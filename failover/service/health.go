@@ -190,7 +190,7 @@ func (s *Runner) TellHealth() {
 		s.Needs.noteActive(s.Spec(), h.Ready)
 	}
 	h.Unverified = s.Unverified()
-	h.CheckFailed = active && !h.Ready && s.condemned.Load()
+	h.CheckFailed = active && !h.Ready && s.checkFailed.Load()
 	s.mu.Unlock()
 	s.w.Step(h)
 }
@@ -214,7 +214,7 @@ const wordsWait = time.Second
 func (s *Runner) onProcess(e supervise.Event) {
 	log := s.w.Log.With("service", s.Name, "process", e.Process)
 	if (e.Kind == supervise.Exited || e.Kind == supervise.Failed) && s.serving() && s.checkIsFailing() {
-		s.condemned.Store(true) // the failure began before the exit, so a standby may have noticed it first
+		s.checkFailed.Store(true) // the failure began before the exit, so a standby may have noticed it first
 	}
 	switch e.Kind {
 	case supervise.GaveUp:

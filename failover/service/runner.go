@@ -87,7 +87,7 @@ type Runner struct {
 	condition
 	timeline
 
-	condemned atomic.Bool // a check was the first to find a failure on the active node, and the service has not been ready since
+	checkFailed atomic.Bool // a check was the first to find a failure on the active node, and the service has not been ready since
 }
 
 // wishes is what the spec and the operators want of the service. The node writes it, and the runner when it has exchanged the processes.

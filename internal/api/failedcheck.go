@@ -8,3 +8,6 @@ const (
 	ReasonStartFailed = "start-failed" // the service failed there in a planned move or a drill
 	ReasonCheckPaused = "check-paused" // one of its checks is paused
 )
+
+// StandbyDoubts are the reasons that concern the start on a standby, and not its replica.
+var StandbyDoubts = []string{ReasonVerifyFailed, ReasonVerifyPending, ReasonStartFailed, ReasonCheckPaused}

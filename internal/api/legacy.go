@@ -88,3 +88,8 @@ func legacyAddressInUse(what string) bool { return strings.Contains(what, "is in
 func (o Obstacle) DeadMount() bool {
 	return strings.Contains(o.What, "transport endpoint is not connected") || strings.Contains(o.What, "software caused connection abort")
 }
+
+// ArbiterUnreachable reports whether that is what prevents an automatic site failover. Nodes report it only as text.
+func (s *SiteService) ArbiterUnreachable() bool {
+	return strings.Contains(s.NotAutomatic, "arbiter is unreachable")
+}

@@ -24,6 +24,7 @@ const (
 	diagMsgSize      = 72
 	diagIDOffset     = 4 // of struct inet_diag_sockid in struct inet_diag_msg
 	diagIDSize       = 48
+	diagIfOffset     = diagIDOffset + 36 // of idiag_if
 )
 
 // States of net/tcp_states.h; tcpEstablished is also that of a connected UDP socket.
@@ -243,6 +244,7 @@ type Listener struct {
 func Listeners() ([]Listener, error) { return listeners(unix.IPPROTO_TCP, tcpListen) }
 
 // UDPListeners returns the UDP listeners of this network namespace. It needs the kernel module udp_diag.
+// It omits sockets that are bound to a device, because DHCP servers share their port that way.
 func UDPListeners() ([]Listener, error) { return listeners(unix.IPPROTO_UDP, tcpClose) }
 
 func listeners(protocol, state uint8) ([]Listener, error) {
@@ -257,7 +259,7 @@ func listeners(protocol, state uint8) ([]Listener, error) {
 		req := nlmsg.Finish(q.request(sockDiagByFamily, unix.NLM_F_DUMP, make([]byte, diagIDSize)))
 		var found []Listener
 		err := d.Dump(req, sockDiagByFamily, func() { found = nil }, func(body []byte) {
-			if len(body) >= diagMsgSize {
+			if len(body) >= diagMsgSize && (protocol == unix.IPPROTO_TCP || binary.NativeEndian.Uint32(body[diagIfOffset:]) == 0) {
 				l := listenerOf(body)
 				l.UDP = protocol == unix.IPPROTO_UDP
 				found = append(found, l)

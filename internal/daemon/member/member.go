@@ -398,7 +398,7 @@ func (m *Member) Dir() *Dir { return m.cfg.Dir }
 func (m *Member) Commit(ctx context.Context, cmd *state.Command) (state.Outcome, error) {
 	cmd.At = m.wall()
 	o, err := m.commit(ctx, cmd)
-	if err == nil && cmd.Nop == nil {
+	if err == nil && cmd.Nop == nil && cmd.Ticket == nil { // the other site must not wait for a slow disk here
 		m.awaitApplied(ctx, o.Index)
 	}
 	return o, err

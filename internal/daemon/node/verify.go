@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/hanode/hanode/failover/alarm"
@@ -44,19 +45,26 @@ func (n *Node) keepRechecking(ctx context.Context) error {
 			again = time.After(pause)
 		}
 		took := time.Since(began)
-		rest := 20 * took // rounds get 5% of the time, or half of it while protection waits for them
 		for _, s := range n.list() {
-			if s.IsActive() {
-				continue
-			}
-			was := s.Unverified()
-			if s.SetVerified(n.operator.Verifier.Verified(s.Name)); was {
-				rest = took
+			if !s.IsActive() {
+				s.SetVerified(n.operator.Verifier.Verified(s.Name))
 			}
 		}
+		n.restAfterRecheck(ctx, took)
+	}
+}
+
+// restAfterRecheck limits verification to 5% of the time, or to half of it while protection waits for a result.
+func (n *Node) restAfterRecheck(ctx context.Context, took time.Duration) {
+	step := max(took, recheckFirst)
+	for left := min(20*took, healthEvery-took); left > 0; left -= step {
 		select {
 		case <-ctx.Done():
-		case <-time.After(min(rest, healthEvery-took)):
+			return
+		case <-time.After(min(step, left)):
+		}
+		if slices.ContainsFunc(n.list(), func(s *hosted) bool { return !s.IsActive() && s.Unverified() }) {
+			return
 		}
 	}
 }

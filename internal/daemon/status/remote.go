@@ -68,7 +68,7 @@ func (e *bothSites) cover(v *api.Service) {
 		v.Remote.MayServe = e.silent && e.service != nil && e.service.State == api.SiteUnconfirmed
 	case v.Remote.State != api.RemoteInSync:
 		v.Protection, v.ProtectionReasons = api.Degraded, append(v.ProtectionReasons, v.Remote.State)
-	case v.Protection == api.Protected && strings.Contains(e.service.NotAutomatic, "arbiter is unreachable"): // other nodes send only the text
+	case v.Protection == api.Protected && e.service.ArbiterUnreachable():
 		v.Protection, v.ProtectionReasons = api.Degraded, append(v.ProtectionReasons, api.ReasonSiteManual)
 		v.Note = strings.TrimPrefix(v.Note+"; automatic site failover is not possible: "+e.service.NotAutomatic, "; ")
 	}

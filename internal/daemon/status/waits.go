@@ -217,7 +217,7 @@ func reached(v *api.Service, goal string) bool {
 // hasInSyncStandby reports whether a service would be protected within its site if it had free space, passed its checks and needed no approval.
 func hasInSyncStandby(v *api.Service) bool {
 	reasons := v.ReasonsWithinSite()
-	unrelated := []string{api.ReasonDiskFull, api.ReasonApprovalNeeded, api.ReasonCheckFailed, api.ReasonVerifyFailed, api.ReasonVerifyPending}
+	unrelated := append([]string{api.ReasonDiskFull, api.ReasonApprovalNeeded, api.ReasonCheckFailed}, api.StandbyDoubts...)
 	if v.Outlook == api.OutlookFailover {
 		unrelated = append(unrelated, api.ReasonNoSpareVote) // only the active node has none
 	}

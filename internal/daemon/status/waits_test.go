@@ -74,3 +74,11 @@ func TestAnOperationThatDoesNotFinishSaysWhy(t *testing.T) {
 		expect(t, result(nil, err), "error(timeout) the operation did not finish within 50ms: db is moving; on a: too hot (do:")
 	})
 }
+
+func TestADoubtAboutTheStartDoesNotDelayAWaitForTheReplica(t *testing.T) {
+	for _, reason := range []string{api.ReasonStartFailed, api.ReasonCheckPaused} {
+		if !hasInSyncStandby(&api.Service{StandbyState: "in-sync", ProtectionReasons: []string{reason}}) {
+			t.Error(reason)
+		}
+	}
+}

@@ -169,7 +169,10 @@ func (v *Verifier) Recheck(ctx context.Context) (pending bool) {
 		switch {
 		case c.failures > 0 && d.Why == "":
 			c.lasts = retryFailed
-		case here.Interrupted || c.unfinished > 0 || slices.ContainsFunc(f.Nodes, func(n *verify.Node) bool { return n.Services[name] != nil && n.Services[name].Why != "" }):
+		case c.unfinished > 0 && d.Why == "": // a command has timed out, and protection waits for it
+			c.backoff = min(max(2*c.backoff, retryFailed), time.Minute)
+			c.lasts = c.backoff
+		case here.Interrupted || slices.ContainsFunc(f.Nodes, func(n *verify.Node) bool { return n.Services[name] != nil && n.Services[name].Why != "" }):
 			c.backoff = min(max(2*c.backoff, retryFailed), recheck) // each attempt may leave a thread in a hung file system
 			c.lasts = c.backoff
 		default:

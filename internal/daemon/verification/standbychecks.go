@@ -28,6 +28,9 @@ func (v *Verifier) checkReplication(ctx context.Context, what string, f *verify.
 		if !plan.KeepsOwnState(spec) || !slices.Contains(spec.Nodes, m.To) || now != nil && now.State != api.StateActive {
 			continue
 		}
+		if to := v.Cluster.Snapshot().State().MemberByName(m.To); to == nil || to.Level < cluster.LevelEvidence {
+			continue // an older version would run the check in the active role
+		}
 		for _, k := range spec.Checks {
 			if !plan.TestsStandby(&k, spec.VIPs) {
 				continue

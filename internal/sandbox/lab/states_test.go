@@ -264,6 +264,8 @@ func TestEveryStateHasACommandThatLeadsOut(t *testing.T) {
 	}
 	known["reason disk-full"] = true      // see TestAServiceWithAFullVolumeIsNotProtected
 	known["reason quorum-at-risk"] = true // see TestVerifyEachBrokenNeedEndsProtection
+	known["reason start-failed"] = true   // see TestAStandbyOnWhichTheStartFailedIsNoProtection
+	known["reason check-paused"] = true   // see TestAPlannedMoveNeedsAFreshPassOfTheReplicationCheck
 	known["reason check-failed"] = true   // see TestAServiceThatItsStandbyCannotReachIsNotProtected
 	known["reason verify-pending"] = true // see TestAManualVerificationRepeatsAnUnfinishedCheck
 	known["reason verify-failed"] = true  // see TestVerifyFindsFaultsAndRefusesAMove

@@ -156,3 +156,14 @@ func TestAPlanIsRefusedWhereItsCommandWouldFail(t *testing.T) {
 		expect(e, e.c, api.OpSwitchover, api.MoveRequest{Order: dryRun, Service: "db"}, refused("no other node")...)
 	})
 }
+
+func TestTheLossIsUnknownAfterRecoverAndASiteClaim(t *testing.T) {
+	scenario(t, steps{linked, shared(withVolume), replicatedToLyon}, func(e *env) {
+		e.Kill(e.b, e.w, e.x)
+		time.Sleep(70 * time.Second)
+		e.Must(e.follow(e.a, api.OpRecover.Command(api.RecoverRequest{Keep: "a", VerifiedOff: []string{"b", "w"}}).On("", "", "")))
+		e.followStatus(e.a, "hanode site claim db --i-have-verified-off=lyon")
+		st := e.a.State()
+		e.check("the start", st.Decision(st.ServiceByName("db").LastMove), nil, []string{"Lost~recovered or restored"})
+	})
+}

@@ -155,7 +155,6 @@ func (b *Handlers) runCheck(ctx context.Context, r api.CheckRequest, k cluster.C
 		s.CheckWith(&deps)
 		deps.Service = s.Spec
 	}
-	k.Name += ".once" // the scheduled run of the same check has a cgroup of that name
 	res := agent.Once(ctx, k, deps)
 	verdict := "succeeded"
 	if res.NotRun {
