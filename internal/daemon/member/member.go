@@ -404,21 +404,6 @@ func (m *Member) Commit(ctx context.Context, cmd *state.Command) (state.Outcome,
 	return o, err
 }
 
-// appliedWithin bounds the wait of a follower for its own command, which is committed even if this member's disk has stalled.
-const appliedWithin = 2 * time.Second
-
-func (m *Member) awaitApplied(ctx context.Context, index uint64) {
-	ctx, cancel := context.WithTimeout(ctx, appliedWithin)
-	defer cancel()
-	for pause := time.Millisecond; m.lastApplied.Load() < index; pause = min(2*pause, 10*time.Millisecond) {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(pause):
-		}
-	}
-}
-
 // CommitSettled is like Commit, but leaves that wait to its caller. If the leader changes during the commit, it waits for the next leader and finds out what happened to the command.
 func (m *Member) CommitSettled(ctx context.Context, cmd *state.Command) (state.Outcome, error) {
 	cmd.At = m.wall()

@@ -137,7 +137,7 @@ var table = []entry{
 			run: "^TestSimulatePredicts/$SITUATIONS", timeout: "1h", flags: serial}}},
 	{suite, "forecast", "10 min", "Switchover forecasts, compared with the outages of real programs", debian, []step{
 		{env: debs + "HANODE_FORECAST=${PROGRAMS:-all}", packages: lab, run: "TestForecastsOfRealPrograms", timeout: "1h"}}},
-	{suite, "claims", "30 min", "Random faults in simulated time, acting on what the status claims", "", []step{
+	{suite, "claims", "2 h", "Random faults in simulated time, acting on what the status claims", "", []step{
 		{packages: sim, run: "^TestEveryClaimComesTrue$", timeout: "3h", flags: "-cpu 1 -claims.seed ${SEED:-1} -claims.states ${STATES:-100000}"},
 		{packages: "./internal/test/operations", run: "^TestClaimsHoldWhenActedOn$", timeout: "1h", flags: "-walk.seed ${SEED:-1} -walk.seeds ${RUNS:-100}"}}},
 	{suite, "needs", "7 min", "Breaks each need of a failover on each member", "nftables, perl", []step{
