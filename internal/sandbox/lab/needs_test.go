@@ -88,7 +88,6 @@ var standbyNeeds = []brokenNeed{
 	{"noexec", "mount --bind -o noexec /srv/bin /srv/bin", "umount -l /srv/bin", "HOST is not ready.*/srv/bin/app.*noexec"},
 	{"volume-server", "echo 1 > $(cat /var/lib/hanode/cgroup)/app.volumes/cgroup.freeze", "echo 0 > $(cat /var/lib/hanode/cgroup)/app.volumes/cgroup.freeze", "volume server\\|HOST.*in sync"},
 	{"program", "rm /srv/bin/app", installListener, "HOST is not ready.*/srv/bin/app"},
-	{"library", strings.ReplaceAll(removeLibrary, "/usr/local/bin", "/srv/bin"), installListener, "app on HOST.*libq.so.6"},
 	{"permission", "chmod 700 /srv/bin/app", installListener, "app on HOST.*/srv/bin/app"},
 	{"user", "sed -i s/^app:/gone:/ /etc/passwd", "sed -i s/^gone:/app:/ /etc/passwd", "HOST is not ready.*user"},
 	{"uid", "sed -i s/:4242:4242:/:4243:4242:/ /etc/passwd", "sed -i s/:4243:4242:/:4242:4242:/ /etc/passwd", "app on HOST.*4243"},
@@ -110,13 +109,15 @@ esac`
 )
 
 // agentNeeds have their own cluster, because an agent may create files, which turns other failures into warnings.
+// Its service has no environment file, which has the same effect on a missing library.
 var agentNeeds = []brokenNeed{
+	{"library", strings.ReplaceAll(removeLibrary, "/usr/local/bin", "/srv/bin"), installListener, "app on HOST.*libq.so.6"},
 	{"agent", "chmod -x " + dummyAgent, "chmod +x " + dummyAgent, "HOST is not ready.*Dummy"},
 	{"resource", "touch /run/stuck", "rm /run/stuck", "HOST.*is active outside"},
 }
 
 // needsOffice is a cluster whose service is active on a.
-func needsOffice(t *testing.T, blocks string) *office {
+func needsOffice(t *testing.T, spec string) *office {
 	o := forecastOffice(t, 30*time.Minute)
 	for _, host := range []string{nodeA, nodeB, witnessHost} {
 		o.saves(host, dummyAgent, dummyScript)
@@ -124,7 +125,7 @@ func needsOffice(t *testing.T, blocks string) *office {
 		o.types(host, fmt.Sprintf(`sed -i '/^ExecStart=/i Environment=HANODE_FAULT_DISK=/etc/slow-log' $(ls {/etc,/usr/lib}/systemd/system/%s.service 2>/dev/null) && systemctl restart %[1]s`, daemonUnitOf(host)))
 		o.sees(nodeA, "hanode status", "quorum 3/3", time.Minute)
 	}
-	o.addsService(forecastCase{service: "app", spec: strings.Replace(listeningService, "  verify ", blocks+"\n  verify ", 1)})
+	o.addsService(forecastCase{service: "app", spec: spec})
 	return o
 }
 
@@ -139,19 +140,19 @@ func daemonUnitOf(host string) string {
 func TestVerifyEachBrokenNeedEndsProtection(t *testing.T) {
 	onlyForVerify(t)
 	t.Run("agent", func(t *testing.T) {
-		o := needsOffice(t, `process "dummy" { ocf = "heartbeat:Dummy" }`)
+		o := needsOffice(t, strings.Replace(listeningService, `environment_file = "/etc/app.env"`, "}\nprocess \"dummy\" {\nocf = \"heartbeat:Dummy\"", 1))
 		o.breaks(nodeB, nodeA, agentNeeds)
 		o.protects("app")
 		o.types(nodeA, "hanode switchover app --yes")
 		o.breaks(nodeA, nodeB, agentNeeds)
 	})
 	for host, other := range map[string]string{nodeA: nodeB, nodeB: nodeA, witnessHost: nodeA} {
-		t.Run("voter-"+host, func(t *testing.T) { needsOffice(t, "").breaks(host, other, memberNeeds) })
+		t.Run("voter-"+host, func(t *testing.T) { needsOffice(t, listeningService).breaks(host, other, memberNeeds) })
 		if host == witnessHost {
 			continue
 		}
 		t.Run("standby-"+host, func(t *testing.T) {
-			o := needsOffice(t, "")
+			o := needsOffice(t, listeningService)
 			if host == nodeA {
 				o.types(nodeA, "hanode switchover app --yes")
 			}
