@@ -146,6 +146,9 @@ func TestARealTreeIsMadeAnewWhileFilesMove(t *testing.T) {
 				return
 			default:
 			}
+			if a.yieldToReplicas() {
+				continue
+			}
 			f, to := rnd.IntN(files), rnd.IntN(dirs)
 			op := replication.Op{Kind: replication.Write, ID: replication.FileID(100 + f), Off: int64(rnd.IntN(5000)), Data: []byte(fmt.Sprint("written later ", n))}
 			if to != at[f] && n%2 == 0 {
@@ -158,10 +161,11 @@ func TestARealTreeIsMadeAnewWhileFilesMove(t *testing.T) {
 			}
 		}
 	})
+	stopWriter := sync.OnceFunc(func() { close(stop); wg.Wait() })
+	defer stopWriter() // before the nodes stop, even if the test fails
 	b.start()
 	g.awaitInSync(1, 2)
-	close(stop)
-	wg.Wait()
+	stopWriter()
 	want := look(t, trees[0])
 	eventually(t, "the trees are equal", func() bool { return maps.Equal(want, look(t, trees[1])) })
 	if b.s.Status().Inconsistent {

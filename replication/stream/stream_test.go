@@ -162,16 +162,20 @@ func TestACopyTooFarBackIsMadeAnewWhileTheServiceRuns(t *testing.T) {
 				return
 			default:
 			}
+			if g.nodes[0].yieldToReplicas() {
+				continue
+			}
 			if err := g.nodes[0].write(1, replication.FileID(200+i%5), 0, fmt.Sprint(i)); err != nil {
 				t.Error(err)
 				return
 			}
 		}
 	})
+	stopWriter := sync.OnceFunc(func() { close(stop); wg.Wait() })
+	defer stopWriter() // before the nodes stop, even if the test fails
 	g.nodes[1].start()
 	g.awaitInSync(1, 2)
-	close(stop)
-	wg.Wait()
+	stopWriter()
 	g.sameTrees(1, 2)
 	if g.nodes[1].s.Status().Inconsistent {
 		t.Error("still marked inconsistent")

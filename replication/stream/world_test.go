@@ -473,6 +473,16 @@ func (n *node) write(volume uint8, id replication.FileID, off int64, data string
 	return err
 }
 
+// yieldToReplicas pauses briefly and returns true if a replica has a backlog. A test's writer uses it to stay below the replica's rate, because a saturated
+// replica may never rejoin the in-sync set. The limit is fewer than the 256 small records that a rejoining replica may lack.
+func (n *node) yieldToReplicas() bool {
+	backlog := slices.ContainsFunc(n.s.Status().Replicas, func(r Replica) bool { return r.Connected && r.LagBytes > 16<<10 })
+	if backlog {
+		time.Sleep(time.Millisecond)
+	}
+	return backlog
+}
+
 func (g *group) sameTrees(a, b cluster.MemberNo) {
 	g.t.Helper()
 	x, y := g.nodes[a-1].tree, g.nodes[b-1].tree
