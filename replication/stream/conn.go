@@ -78,16 +78,12 @@ func (w *wire) put(b []byte, most time.Duration) error {
 
 // send writes b. wmu is held.
 func (w *wire) send(b []byte, most time.Duration) error {
-	now := w.now()
-	if left := w.writeBy.Sub(now); w.line == nil && (left < most/2 || left > most) { // to set it is a system call
-		w.writeBy = now.Add(most)
-		w.conn.SetWriteDeadline(time.Now().Add(most))
-	}
 	w.all.sent.Add(uint64(len(b)))
 	if w.peerUnpacks && w.packs() {
 		n := len(b)
 		b = w.pack(b)
 		w.all.saved.Add(uint64(n - len(b)))
+		w.writeBy = 0 // the time spent compressing must not count against the peer
 	}
 	if w.line != nil {
 		err := w.writeFar(b)
@@ -95,6 +91,11 @@ func (w *wire) send(b []byte, most time.Duration) error {
 			cut(w.conn)
 		}
 		return err
+	}
+	now := w.now()
+	if left := w.writeBy.Sub(now); left < most/2 || left > most { // to set it is a system call
+		w.writeBy = now.Add(most)
+		w.conn.SetWriteDeadline(time.Now().Add(most))
 	}
 	gather := w.below != nil && len(b) > record
 	if gather {

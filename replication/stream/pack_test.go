@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"net"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -372,5 +374,31 @@ func BenchmarkPack(b *testing.B) {
 				}
 			}
 		})
+	}
+}
+
+// deadlineConn discards writes, and reports each new write deadline.
+type deadlineConn struct {
+	net.Conn
+	deadlineSet func()
+}
+
+func (c deadlineConn) Write(b []byte) (int, error)      { return len(b), nil }
+func (c deadlineConn) SetWriteDeadline(time.Time) error { c.deadlineSet(); return nil }
+
+// A busy node can need longer to compress a frame than the peer may take to accept it.
+func TestTheWriteTimeoutBeginsAfterCompression(t *testing.T) {
+	var w *wire
+	var savedAtDeadline uint64
+	w = newWire(deadlineConn{deadlineSet: func() { savedAtDeadline = w.all.saved.Load() }}, func() cluster.Instant { return 1 })
+	w.peerUnpacks = true
+	w.all.on.Store(true)
+	frame := append(make([]byte, frameHead), text(50_000)...)
+	head{typ: frameData, n: len(frame) - frameHead}.put(frame)
+	for i := range 2 {
+		w.writeWithin(frame, shortForWait)
+		if saved := w.all.saved.Load(); saved == 0 || savedAtDeadline != saved {
+			t.Errorf("frame %d: compression has saved %d bytes, but had saved %d when the deadline was set", i, saved, savedAtDeadline)
+		}
 	}
 }
