@@ -178,6 +178,9 @@ func (s *assessment) conclude() {
 		a.Verdict = Nothing
 		for _, r := range s.inferred {
 			add(&a.Unexamined, r.Node)
+			if !s.act.Promotion {
+				add(&a.Unchecked, r.Node)
+			}
 		}
 	}
 	preserved := s.act.Preserve && (s.act.Kind == Overwrite || s.act.Kind == Invalidate)

@@ -137,6 +137,8 @@ type Action struct {
 	// SaveDivergent: operations that the source lacks are saved as a divergent set first (Overwrite).
 	// That works only if Replica.JournalFrom reaches back to them.
 	SaveDivergent bool
+	// Promotion: the replicas are only passed over. An unreachable one is assessed again when it returns.
+	Promotion bool
 }
 
 // Verdict classifies an answer. The zero value is Unknown, so an answer that nobody computed is not safe.
@@ -164,6 +166,9 @@ type Answer struct {
 	// Abandoned lists unreachable replicas that are removed, and that may still have writes which an earlier promotion gave up.
 	// That loss was accepted then and does not affect Verdict, but those writes can no longer become a divergent set.
 	Abandoned []string
+	// Unchecked lists the nodes that are given up without being examined, although Verdict is Nothing. The current data is safe,
+	// so the action needs no confirmation, but a plan cannot rule out that older data is lost.
+	Unchecked []string
 
 	// SitesWithoutReplica have a usable replica now, and are not known to have one during or after
 	// the action. That is a loss of redundancy and does not affect Verdict.

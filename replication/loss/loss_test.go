@@ -70,7 +70,7 @@ func TestAssess(t *testing.T) {
 		{"a repair that preserves the state", at("a", 10, 1, 1), Replica{Node: "b"}, Action{Kind: Invalidate, Nodes: []string{"a"}, Preserve: true}, Nothing,
 			"nothing: no usable data for db is discarded"},
 		{"a dead node next to the active", dead, with(at("b", 10, 1, 1), active), on(Remove), Nothing,
-			"nothing: the current data for db is on b (a could not be checked for divergent writes)"},
+			"unknown: the current data for db is on b, but a could not be checked for divergent writes"},
 		{"a dead node next to a replica that is not in sync", dead, at("b", 10, 1, 1), on(Remove), Unknown,
 			"unknown: a is unreachable and may have writes of db that no other replica has"},
 		{"an unconfirmed site knows nothing of the other", with(dead, remote), with(at("b", 10, 1, 1), func(r *Replica) { r.InSync, r.Unconfirmed = true, true }), on(Remove), Unknown,

@@ -14,6 +14,9 @@ func (s *assessment) sentence() string {
 		return fmt.Sprintf("unknown: the current data for %s is on %s, but %s cannot be reached and may have writes that an earlier failover gave up",
 			a.Service, list(a.Proof), list(a.Abandoned))
 	}
+	if len(a.Unchecked) > 0 {
+		return fmt.Sprintf("unknown: %s, but %s could not be checked for divergent writes", a.WhySafe, list(a.Unchecked))
+	}
 	if a.Verdict == Nothing {
 		return "nothing: " + a.WhySafe
 	}
@@ -51,7 +54,7 @@ func (s *assessment) whyNothing() string {
 	case len(a.Proof) == 0:
 		return fmt.Sprintf("no data for %s is affected", a.Service)
 	case len(s.inferred) > 0:
-		return fmt.Sprintf("the current data for %s is on %s (%s could not be checked for divergent writes)", a.Service, list(a.Proof), list(a.Unexamined))
+		return fmt.Sprintf("the current data for %s is on %s", a.Service, list(a.Proof))
 	}
 	return fmt.Sprintf("the data for %s is also on %s", a.Service, list(a.Proof))
 }

@@ -32,6 +32,10 @@ func (g *Guard) AssessArchives(list *api.Archives, leaving ...string) {
 		case !a.Earliest.IsZero() && !slices.ContainsFunc(staying, func(other api.Archive) bool { return covers(&other, &a) }):
 			answer.Verdict = loss.Lost
 			answer.Sentence = fmt.Sprintf("%s has restore points of %s that no other reachable node has in an undamaged archive", a.Node, list.Service)
+		case a.State == api.ArchiveUnknown:
+			g.Answers = append(g.Answers, loss.Answer{Service: list.Service, Verdict: loss.Nothing, Unchecked: []string{a.Node},
+				Sentence: fmt.Sprintf("unknown: %s has restore points of %s, but %s could not be checked for others", staying[0].Node, list.Service, a.Node)})
+			continue
 		default:
 			continue
 		}

@@ -23,7 +23,7 @@ func TestAnArchiveMayLeaveIfAnotherOneCoversIt(t *testing.T) {
 		"paused":           {period(100, 900), period(100, 500), api.RiskLost},
 		"bookmark":         {period(100, 900, api.RestorePoint{}), period(100, 900), api.RiskLost},
 		"other is unknown": {period(100, 900), unknown, api.RiskLost},
-		"failed node":      {unknown, period(100, 900), api.RiskNothing},
+		"failed node":      {unknown, period(100, 900), api.RiskUnknown},
 		"both are unknown": {unknown, unknown, api.RiskUnknown},
 		"other is damaged": {period(100, 900), damaged, api.RiskLost},
 		"failed, damaged":  {unknown, damaged, api.RiskUnknown},
@@ -32,6 +32,9 @@ func TestAnArchiveMayLeaveIfAnotherOneCoversIt(t *testing.T) {
 		var g Guard
 		c.leaves.Node = "b"
 		g.AssessArchives(&api.Archives{Service: "db", KeepMs: 1, Nodes: []api.Archive{c.stays, c.leaves}}, "b")
+		if err := g.Check(api.Order{}); name == "failed node" && err != nil {
+			t.Errorf("a failed node cannot be replaced: %v", err)
+		}
 		if got := RiskOf(g.Answers...); got.Verdict != c.want {
 			t.Errorf("%s: %+v, want %s", name, got, c.want)
 		}

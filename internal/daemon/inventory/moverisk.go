@@ -37,7 +37,7 @@ func (b *Surveyor) MoveRisk(ctx context.Context, moves ...Move) api.Risk {
 				r.InSync = true
 			}
 		}
-		answers = append(answers, loss.Assess(inv, loss.Action{Kind: loss.Delete, Nodes: []string{m.From}}))
+		answers = append(answers, loss.Assess(inv, loss.Action{Kind: loss.Delete, Nodes: []string{m.From}, Promotion: true}))
 	}
 	return RiskOf(answers...)
 }

@@ -26,7 +26,7 @@ func PromotionOf(inv loss.Inventory, node string) Promotion {
 			others = append(others, r.Node)
 		}
 	}
-	p.Answer = loss.Assess(inv, loss.Action{Kind: loss.Overwrite, Nodes: others, Source: node})
+	p.Answer = loss.Assess(inv, loss.Action{Kind: loss.Overwrite, Nodes: others, Source: node, Promotion: true})
 	if k := inv.Newest(); k != nil && k.Position.Compare(p.Target.Reached) >= 0 && slices.ContainsFunc(p.Losses, func(l loss.Loss) bool { return l.Node == k.Node }) {
 		p.Newer = k
 	}

@@ -15,8 +15,8 @@ func RiskOf(answers ...loss.Answer) api.Risk {
 	var risk api.Risk
 	var evidence []claim.Replicas
 	var unsafe []string
-	for _, a := range answers {
-		if a.Safe() && len(a.Abandoned) > 0 {
+	for _, a := range foldUnchecked(answers) {
+		if a.Safe() && len(a.Unchecked) > 0 {
 			a.Verdict = loss.Unknown
 		}
 		evidence = append(evidence, claim.Replicas{Covered: claim.Current(a.Safe()), Proof: a.WhySafe})
@@ -35,6 +35,25 @@ func RiskOf(answers ...loss.Answer) api.Risk {
 	}
 	risk.Text = strings.Join(unsafe, ". Also ")
 	return risk
+}
+
+// onlyUnchecked reports whether nothing suggests a loss, but a node could not be examined.
+func onlyUnchecked(a loss.Answer) bool { return len(a.Unchecked) > 0 && len(a.Abandoned) == 0 }
+
+// foldUnchecked replaces many such answers with one, because an unreachable node causes one for each service.
+func foldUnchecked(answers []loss.Answer) []loss.Answer {
+	const mostListed = 3
+	rest := slices.DeleteFunc(slices.Clone(answers), onlyUnchecked)
+	if len(answers)-len(rest) <= mostListed {
+		return answers
+	}
+	var nodes []string
+	for _, a := range answers {
+		nodes = append(nodes, a.Unchecked...)
+	}
+	slices.Sort(nodes)
+	return append(rest, loss.Answer{Sentence: "unknown: " + strings.Join(slices.Compact(nodes), " and ") +
+		" could not be checked for divergent writes or restore points of services whose current data is on other nodes"})
 }
 
 // Guard decides whether a command that affects replicas may run.
@@ -141,7 +160,7 @@ func (g Guard) Fill(p *api.Plan, o api.Order) *api.Plan {
 
 // Discarded describes, for the decision log, the data that the command gives up; "" if there is none.
 func (g Guard) Discarded() string {
-	if risk := RiskOf(g.Answers...); risk.Verdict != api.RiskNothing {
+	if risk := RiskOf(slices.DeleteFunc(slices.Clone(g.Answers), onlyUnchecked)...); risk.Verdict != api.RiskNothing {
 		return "; discarded: " + risk.Text
 	}
 	return ""

@@ -77,7 +77,7 @@ func TestRemovingADeadNodeAfterALossyFailoverHasAnUnknownRisk(t *testing.T) {
 		replicated, inherited replication.Guarantee
 		want                  string
 	}{
-		"synchronous":  {synced, synced, "Verdict:nothing"},
+		"synchronous":  {synced, synced, "a could not be checked for divergent writes Verdict:unknown"},
 		"forced":       {synced, 0, "an earlier failover gave up Verdict:unknown"},
 		"asynchronous": {0, synced, "an earlier failover gave up Verdict:unknown"},
 	} {
@@ -93,4 +93,12 @@ func TestRemovingADeadNodeAfterALossyFailoverHasAnUnknownRisk(t *testing.T) {
 			t.Errorf("%s: the loss was already accepted, but the removal is refused: %v", name, err)
 		}
 	}
+}
+
+func TestAnUncheckedNodeIsNamedOnceForManyServices(t *testing.T) {
+	var g Guard
+	for range 20 {
+		g.Assess(loss.Inventory{Service: "db", Replicas: []loss.Replica{{Node: "a"}, active("b", 9)}}, loss.Action{Kind: loss.Remove, Nodes: []string{"a"}})
+	}
+	expect(t, show(RiskOf(g.Answers...))+g.Discarded(), "unknown: a could not be checked", "Verdict:unknown", "!Also", "!discarded")
 }

@@ -104,7 +104,7 @@ func (o *office) refusesToDropTheNewestReplica() {
 	o.writes(nodeB, "second")
 	o.tells(nodeB, "hanode service stop db --plan", api.ExitDone, "b may remain the only node with all of its data")
 	o.types(nodeB, "hanode service stop db --yes")
-	o.risks(nodeB, o.dbFile(nodeB, `"b"`, plainVolume), api.RiskNothing, "the current data for db is on b")
+	o.risks(nodeB, o.dbFile(nodeB, `"b"`, plainVolume), api.RiskUnknown, "the current data for db is on b")
 	o.types(nodeA, "systemctl start hanode")
 	o.bothUp()
 
@@ -134,7 +134,7 @@ func (o *office) removesADeadNode() {
 	o.types(nodeA, "hanode wait db --for protected")
 	o.switchesOff(nodeB)
 	o.activeWith(nodeA, "first", "second")
-	o.risks(nodeA, "hanode member remove b", api.RiskNothing, "the current data for db is on a")
+	o.risks(nodeA, "hanode member remove b", api.RiskUnknown, "the current data for db is on a")
 	o.tells(nodeA, "hanode member remove b --yes", api.ExitDone, "the spec still refers to b (service db)")
 	o.types(nodeA, o.dbFile(nodeA, `"a"`, plainVolume))
 
@@ -177,7 +177,7 @@ func TestAReplacedSecondSiteTakesOver(t *testing.T) {
 	o.tells(nodeA, o.dbFile(nodeA, `"a", "b"`, plainVolume, `remote "nice" {}`), api.ExitRefused, "apply db without a remote block, run hanode site remove lyon --permanently")
 	o.types(nodeA, o.dbFile(nodeA, `"a", "b"`, plainVolume))
 	o.tells(nodeA, o.dbFile(nodeA, `"a", "b"`, plainVolume, `remote "nice" {}`), api.ExitRefused, "lost, run hanode site remove lyon --permanently")
-	o.risks(nodeA, "hanode site remove lyon --gone-for-good", api.RiskNothing, "the current data for db is on")
+	o.risks(nodeA, "hanode site remove lyon --gone-for-good", api.RiskUnknown, "the current data for db is on")
 	o.types(nodeA, "hanode site remove lyon --gone-for-good --yes")
 	o.types(nodeA, "hanode apply db.hcl --yes")
 	o.writes(o.dbActive(), "second")

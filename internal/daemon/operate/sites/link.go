@@ -105,8 +105,13 @@ func (b *Handlers) SiteRemove(ctx context.Context, r api.SiteRequest, _ api.Prog
 		plan := guard.Fill(&api.Plan{Order: what, Warnings: left, Steps: []api.Step{{N: 1, Of: 1, Text: step}}}, r.Order)
 		plan.Risk = inventory.RiskOf(append(reversible, guard.Answers...)...)
 		if len(ending) > 0 {
+			danger := fmt.Sprintf("if %s comes back before it is wiped, a failover there causes split brain for %s", r.Site, strings.Join(ending, ", "))
+			if plan.Risk.None() {
+				plan.Risk = api.Risk{Verdict: api.RiskUnknown, Text: danger}
+			} else {
+				plan.Risk.Text += ". Also, " + danger
+			}
 			plan.Risk.Unknown = true
-			plan.Risk.Text += fmt.Sprintf(". However, if %s comes back before it is wiped, a failover there causes split brain for %s", r.Site, strings.Join(ending, ", "))
 		}
 		return &api.Outcome{Plan: b.Commits.Based(plan)}, nil
 	}
