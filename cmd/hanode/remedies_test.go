@@ -70,6 +70,8 @@ func TestTheCommandLineOfARemedySendsItsRequest(t *testing.T) {
 	for _, op := range []api.Op[api.MemberRequest, *api.Outcome]{api.OpDrain, api.OpUndrain, api.OpMemberRemove, api.OpMemberReplace} {
 		roundTrip(t, op, api.MemberRequest{Name: "a"})
 	}
+	roundTrip(t, api.OpDrain, api.MemberRequest{Name: "a", AllowDown: true})
+	roundTrip(t, api.OpSiteClaim, api.SiteMoveRequest{Service: "db", ConcededTerm: "2-abcd"})
 	roundTrip(t, api.OpSiteSwitchover, api.SiteMoveRequest{Service: "db", To: "lyon", AcceptLoss: true})
 	roundTrip(t, api.OpSiteFailover, api.SiteMoveRequest{Service: "db", VerifiedOff: off})
 	roundTrip(t, api.OpSiteClaim, api.SiteMoveRequest{Service: "db", VerifiedOff: off})

@@ -17,7 +17,8 @@ type Refusal struct {
 	Do   string
 	Soon bool // a node that could take the service has just been started: the answer may be another one in a moment
 
-	NotInSync bool // the target is not in the in-sync set
+	NotInSync bool   // the target is not in the in-sync set
+	Standbys  string // the part of Why that gives the reason for each standby, if no target was named
 }
 
 func (r *Refusal) Error() string { return r.What + ": " + r.Why + "; " + r.Do }
@@ -116,9 +117,6 @@ func (v *View) Switchover(s *Service, to string) (*Member, *Refusal) {
 		what = fmt.Sprintf("switchover of %s to %s refused", s.Name, to)
 	}
 	no := func(why, do string) (*Member, *Refusal) { return nil, &Refusal{What: what, Why: why, Do: do} }
-	notNow := func(why, do string) (*Member, *Refusal) {
-		return nil, &Refusal{What: what, Why: why, Do: do, Soon: v.justStarted(s, to)}
-	}
 	self := v.Member(v.Self)
 	switch {
 	case s.Spec != nil && s.Spec.Run == "everywhere":
@@ -136,43 +134,73 @@ func (v *View) Switchover(s *Service, to string) (*Member, *Refusal) {
 	}
 	if NeverInSync(s.Spec) && s.Lock.InSync.Without(v.Self) == 0 {
 		return no("its volumes are in mode async, so no standby is ever in sync",
-			fmt.Sprintf(`apply mode = "sync-on-fsync", run hanode service stop %[1]s and hanode service start %[1]s, and switch over when the service is protected`, s.Name))
+			fmt.Sprintf(`apply mode = "sync-on-fsync", run hanode service stop %[1]s and hanode service start %[1]s, and try again when the service is protected`, s.Name))
 	}
 	if m := v.StaleSuccessor(s); m != nil && !s.Approved {
 		return no(m.Name+" is not ready as a standby, so its data may be outdated", "to promote "+m.Name+" anyway, run hanode failover "+s.Name)
 	}
 	s = s.unstuck()
-	if to == "" {
-		m := v.other(s)
-		if m == nil {
-			return notNow("no other node can take over now", "run hanode status to see which node is unavailable")
-		}
-		return m, nil
-	}
+	var refusal *Refusal
 	m := v.byName(to)
-	if m == nil {
+	switch {
+	case to == "":
+		if m = v.other(s); m == nil {
+			refusal = v.refuseAll(s)
+		}
+	case m == nil:
 		return no(fmt.Sprintf("there is no node named %s", to), "choose a node from hanode member list")
+	default:
+		refusal = v.refuseTarget(s, to)
 	}
-	why, _ := v.rank(s, m, to, 0)
-	if why != "" && s.Lock.MayHold(v.Group, lock.Holder{Node: m.No, Inc: m.Inc}) == lock.NotInSync {
-		_, refusal := notNow(why, v.untilInSync(s, m))
-		refusal.NotInSync = true
+	if refusal != nil {
+		refusal.What = what
 		return nil, refusal
 	}
-	if why != "" && m.Drained {
-		return no(why, "hanode member undrain "+to)
-	}
-	if why != "" {
-		return notNow(why, "wait until hanode status shows that the node is ready, or choose another node")
-	}
-	if _, said := s.Reports[m.No]; !said {
-		return notNow(to+" has not yet reported that it is ready to take over", "try again in a moment; if the problem persists, run hanode status on "+to)
-	}
-	if s.unhealthy(m.No) {
-		return notNow(to+" is not ready, because a prerequisite is missing there or the service failed there recently",
-			"run hanode alarm list to see the cause on "+to+", then fix it or run hanode service clear "+s.Name)
-	}
 	return m, nil
+}
+
+// refuseAll joins the refusals of all standbys.
+func (v *View) refuseAll(s *Service) *Refusal {
+	var reasons, steps []string
+	for _, name := range s.Spec.Nodes {
+		if r := v.refuseTarget(s, name); r != nil && name != v.name(v.Self) {
+			if reasons = append(reasons, r.Why); !slices.Contains(steps, r.Do) {
+				steps = append(steps, r.Do)
+			}
+		}
+	}
+	if len(reasons) == 0 {
+		reasons, steps = []string{"the service has only one node"}, []string{"add a node to the service with hanode spec edit"}
+	}
+	why := strings.Join(reasons, "; ")
+	return &Refusal{Why: "no other node can take over now: " + why, Standbys: why, Do: strings.Join(steps, "; or "), Soon: v.justStarted(s, "")}
+}
+
+// refuseTarget returns why a planned move to a node is not possible now, or nil. The caller sets What.
+func (v *View) refuseTarget(s *Service, to string) *Refusal {
+	m, r := v.byName(to), &Refusal{Soon: v.justStarted(s, to)}
+	if r.Why, _ = v.rank(s, m, to, 0); m == nil {
+		r.Do = "add " + to + " to the cluster"
+		return r
+	}
+	switch _, reported := s.Reports[m.No]; {
+	case r.Why != "" && s.Lock.MayHold(v.Group, lock.Holder{Node: m.No, Inc: m.Inc}) == lock.NotInSync:
+		r.Do, r.NotInSync = v.untilInSync(s, m), true
+	case r.Why != "" && m.Drained:
+		r.Do, r.Soon = "run hanode member undrain "+to, false
+	case m.Own >= v.Timing.Kick:
+		r.Do = "check power, network and the daemon on " + to
+	case r.Why != "":
+		r.Do = "try again when hanode status shows that " + to + " can take over"
+	case !reported:
+		r.Why, r.Do = to+" has not yet reported that it is ready to take over", "try again in a moment; if the problem persists, run hanode status on "+to
+	case s.unhealthy(m.No):
+		r.Why = to + " is not ready, because a prerequisite is missing there or the service failed there recently"
+		r.Do = "run hanode alarm list to see the cause on " + to + ", then fix it or run hanode service clear " + s.Name
+	default:
+		return nil
+	}
+	return r
 }
 
 // untilInSync is the remedy for a target that is not in sync. A forced failover is possible only if the target is reachable and the active node is not.

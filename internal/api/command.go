@@ -74,6 +74,8 @@ var options = []option{
 	{"to", "--to", HarmNone},
 	{"node", "--node", HarmNone},
 	{"name", "--remote", HarmNone},
+	{"allow_down", "--allow-down", HarmInterrupts},
+	{"conceded_term", "--conceded-term", HarmNone},
 	{"accept_loss", "--accept-loss", HarmLoses},
 	{"verified_off", "--i-have-verified-off", HarmSplitBrain},
 	{"gone_for_good", "--permanently", HarmPermanent},
@@ -133,6 +135,8 @@ func (c Command) Args() []string {
 		case !isSet(v):
 		case v.Kind() == reflect.Bool:
 			args = append(args, o.flag)
+		case o.key == "conceded_term":
+			args = append(args, o.flag+"="+v.String())
 		case v.Kind() == reflect.String:
 			args = append(args, o.flag, v.String())
 		case o.key == "verified_off":

@@ -11,3 +11,15 @@ const (
 
 // StandbyDoubts are the reasons that concern the start on a standby, and not its replica.
 var StandbyDoubts = []string{ReasonVerifyFailed, ReasonVerifyPending, ReasonStartFailed, ReasonCheckPaused}
+
+// HasAsyncStandby reports whether the standby receives the writes, but never counts as in sync because of the mode async.
+func (s *Service) HasAsyncStandby() bool {
+	if s.StandbyState == "behind" && len(s.Volumes) > 0 {
+		for _, c := range s.Volumes[0].Copies {
+			if c.Member == s.Standby {
+				return c.Async
+			}
+		}
+	}
+	return false
+}

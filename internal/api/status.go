@@ -280,6 +280,7 @@ type Copy struct {
 	Why        string `json:"why,omitempty"` // it cannot follow now
 
 	Held         bool `json:"held,omitempty"`          // see the alarm replica-held; State is then resync, away or unknown
+	Async        bool `json:"async,omitempty"`         // all volumes are in mode async, so State is behind even without any lag
 	LaterVolumes int  `json:"later_volumes,omitempty"` // volumes that the resync has not reached, and that TotalBytes omits
 }
 

@@ -52,7 +52,7 @@ func nextForService(v *api.Service) string {
 		return "hanode wait " + v.Name + " --for active"
 	case !v.PausedUntil.IsZero():
 		return "hanode resume " + v.Name
-	case v.StandbyState == "resync" || v.StandbyState == "behind":
+	case v.StandbyState == "resync" || v.StandbyState == "behind" && !v.HasAsyncStandby():
 		return "hanode wait " + v.Name + " --for in-sync"
 	case v.Protection != api.Protected:
 		return "hanode explain " + v.Name

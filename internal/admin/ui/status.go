@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
@@ -226,28 +225,6 @@ func serviceRow(s *api.Status, v *api.Service) []cell {
 	return []cell{c(clean(v.Name)), state, c(active), c(standby), c(epoch), c(since), fate}
 }
 
-// StandbyState is the state of a service's standby as screens show it. It is empty if there is nothing to add to the
-// standby's name. JSON keeps the released values.
-func StandbyState(s *api.Status, v *api.Service) string {
-	switch m := s.Member(v.Standby); {
-	case v.StandbyState == "in-sync" || v.State == api.StateStopped:
-		return ""
-	case m != nil && (m.State == api.MemberDrained || m.State == api.MemberDraining):
-		return api.MemberDrained
-	case len(v.Volumes) > 0 && slices.ContainsFunc(v.Volumes[0].Copies, func(c api.Copy) bool { return c.Held && c.Member == v.Standby }):
-		return ReplicaHeld
-	case slices.ContainsFunc(s.Alarms, func(a api.Alarm) bool { return a.Code == "disk-failed" && a.Object == v.Name && a.Member == v.Standby }):
-		return "failed"
-	case v.StandbyState == "away":
-		return ReplicaState(v.StandbyState)
-	case v.StandbyState != "all":
-		return v.StandbyState
-	case m != nil && m.State == api.MemberSilent:
-		return MemberState(m.State)
-	}
-	return "not ready" // its replica is in sync, but the node cannot take over
-}
-
 // toneStyles are the colors of the tones.
 var toneStyles = map[health.Tone]style{health.Good: green, health.Warn: amber, health.Bad: red}
 
@@ -434,6 +411,8 @@ func copyText(cp api.Copy) string {
 		return t + LaterVolumes(cp.LaterVolumes)
 	case cp.State == "behind" && cp.TotalBytes > 0:
 		return fmt.Sprintf("%s: %s behind", cp.Member, human.Bytes(cp.TotalBytes-cp.DoneBytes))
+	case cp.State == "behind" && cp.Async:
+		return cp.Member + ": async"
 	}
 	return cp.Member + ": " + ReplicaState(cp.State)
 }
@@ -468,7 +447,7 @@ func why(w io.Writer, v *api.Service, o Options) {
 		case v.Remote != nil && r == v.Remote.State:
 			told = append(told, r+": "+strings.TrimSuffix(clean(v.Remote.Text), "."))
 		case r == api.ReasonWitnessLost && v.State != api.StateActive: // the note says why it is not running
-		case r == api.ReasonStandbyBehind && len(v.Volumes) > 0:
+		case r == api.ReasonStandbyBehind && len(v.Volumes) > 0 && !v.HasAsyncStandby():
 		case r == api.ReasonPaused && (v.Operator != nil || !v.PausedUntil.IsZero()):
 		default:
 			told = append(told, reasonText(r, v))
@@ -512,6 +491,9 @@ func reasonText(r string, v *api.Service) string {
 	case api.ReasonNoSpareVote:
 		return "no-spare-vote: the failure of one more member could leave no quorum"
 	case api.ReasonStandbyBehind:
+		if v.HasAsyncStandby() {
+			return "standby-behind: in mode async, no replica counts as in sync"
+		}
 		if v.StandbyState == "in-sync" {
 			return "standby-behind: a further replica is not in sync yet"
 		}
@@ -539,7 +521,7 @@ func reasonText(r string, v *api.Service) string {
 		if v.Protection == api.Down && v.Active == "" {
 			return "fencing does not work, so the failover waits until the previous active node is confirmed to be off"
 		}
-		return "a fence device failed its test, so a failover may need hanode fence confirm"
+		return "a fence device failed its test, so a failover may need manual fencing"
 	case api.ReasonDiskFull:
 		return "disk-full: writes are failing because a volume is full"
 	case api.ReasonVerifyFailed:

@@ -14,7 +14,7 @@ func TestTheStandbyColumnAgreesWithTheMemberTable(t *testing.T) {
 		{api.StateActive, "all", api.MemberDrained, "b drained"},
 		{api.StateActive, "all", api.MemberSilent, "b unreachable"},
 		{api.StateActive, "all", api.MemberUp, "b not ready"},
-		{api.StateActive, "down", api.MemberUp, "b down"},
+		{api.StateActive, "down", api.MemberUp, "b not ready"},
 		{api.StateActive, "in-sync", api.MemberUp, "b"},
 	} {
 		s := &api.Status{Members: []api.Member{{Name: "b", State: c.member}}}
@@ -61,5 +61,15 @@ func TestALineDoesNotBreakBetweenANumberAndItsUnit(t *testing.T) {
 	var b strings.Builder
 	if wrap(&b, Options{Width: 25}, "", "a was unreachable for 6.7 s."); b.String() != "a was unreachable for\n6.7 s.\n" {
 		t.Errorf("%q", b.String())
+	}
+}
+
+func TestAHealthyStandbyIsNotBlamed(t *testing.T) {
+	pinned := &api.Service{Standby: "b", StandbyState: "all", ProtectionReasons: []string{api.ReasonWitnessLost}}
+	replica := api.Copy{Member: "b", State: "behind", Async: true}
+	async := &api.Service{Standby: "b", StandbyState: "behind", Volumes: []api.Volume{{Copies: []api.Copy{replica}}}}
+	got := [3]string{StandbyState(new(api.Status), pinned), StandbyState(new(api.Status), async), copyText(replica)}
+	if got != [3]string{"in sync", "async", "b: async"} {
+		t.Error(got)
 	}
 }

@@ -528,6 +528,9 @@ func (r *reading) degraded() *api.Headline {
 	for _, reason := range first.ProtectionReasons {
 		if title := reasonTitles[reason]; title != "" {
 			h.Title = strings.Replace(title, "%s", services(r.withReason(reason)), 1)
+			if reason == api.ReasonStandbyBehind && first.HasAsyncStandby() {
+				h.Title = "Replication of " + services(r.named((*api.Service).HasAsyncStandby)) + " is asynchronous, so there is no automatic failover."
+			}
 			if reason == api.ReasonQuorumAtRisk {
 				h.Title = sentences(r.quorumRisk(), h.Title)
 			}

@@ -196,8 +196,8 @@ func downText(sv *api.Service, clients api.Clients, awaits string) (text, remedy
 			why = "the previous active node was lost" // the note would repeat the command, which is the remedy
 		}
 	}
-	if sv.Remedy != nil && awaits == "" {
-		return down + ": " + why, sv.Remedy.Sentence()
+	if sv.Remedy != nil && (awaits == "" || sv.Remedy.CanLoseData && sv.Active == "") {
+		return down + waits + ": " + why, sv.Remedy.Sentence()
 	}
 	if sv.Active == "" {
 		return fmt.Sprintf("%s%s. No reachable node is serving it: %s", down, waits, why), cmp.Or(awaits, "hanode explain "+sv.Name)

@@ -8,6 +8,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/claim"
+	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/replication"
@@ -167,6 +168,7 @@ func CopyOf(d *Data, st *server.Status, name string) api.Copy {
 		c.State = "all"
 		return c
 	}
+	c.Async = plan.NeverInSync(&d.Spec)
 	if name == d.Self {
 		c.Why = st.Failed
 	}
@@ -243,7 +245,8 @@ func otherVolumes(st *api.Status, others map[string]*api.Status) {
 		}
 		if o := of(s.Active); o != nil && s.Active != self && len(o.Volumes)+len(o.Regions) > 0 {
 			s.Volumes, s.Regions, s.Position, s.LagBytes, s.Suspensions = o.Volumes, o.Regions, o.Position, o.LagBytes, o.Suspensions
-			if s.Standby == "" && !slices.Contains(s.Nodes, self) { // only the service's nodes know of a standby that is catching up
+			// Only the service's nodes know of a standby that is catching up, and only the active one knows whether it is connected.
+			if s.Standby == "" && !slices.Contains(s.Nodes, self) || s.StandbyState == "unknown" && s.Standby == o.Standby && o.StandbyState == "behind" {
 				s.Standby, s.StandbyState = o.Standby, o.StandbyState
 			}
 		}

@@ -196,6 +196,8 @@ func whyDegraded(st *api.Status, s *api.Service) string {
 		case m.State != api.MemberUp:
 			why = append(why, m.Name+" is "+m.State)
 		case m.Name != s.Standby || s.StandbyState == "ready" || s.StandbyState == "in-sync":
+		case s.HasAsyncStandby():
+			why = append(why, m.Name+" replicates asynchronously")
 		case s.StandbyState == "resync" || s.StandbyState == "behind":
 			why = append(why, m.Name+" is catching up")
 		default:

@@ -135,6 +135,9 @@ func (o *outage) unblocking() *api.Remedy {
 	}
 	r := o.unblock.On(o.self, "", o.unblocks+". "+o.loss.Forecast()+o.warnAbout(o.next))
 	r.CanLoseData = o.loss.Severe()
+	if r.CanLoseData && o.lastActive != "" && !slices.Contains(o.up, o.lastActive) {
+		r.Text = fmt.Sprintf("First try to start %s, which was active and may have newer writes. If %s stays down: %s", o.lastActive, o.service, r.Text)
+	}
 	return r
 }
 

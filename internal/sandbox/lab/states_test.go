@@ -205,7 +205,7 @@ var ways = map[string]func(*lost){
 			l.sh(nodeB, `kill -9 $(hanode status --local --json | grep -o '"name":"http","state":"running","pid":[0-9]*' | grep -o '[0-9]*$')`)
 			must(l.T, sleep(l.ctx, 1500*time.Millisecond))
 		}
-		l.in(nodeA, "b down")
+		l.in(nodeA, "b not ready")
 		l.sh(nodeB, "mv /srv/gone /srv/www")
 		l.out(0, nodeA, "SERVICE", "web")
 	},

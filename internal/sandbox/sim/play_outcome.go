@@ -8,6 +8,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 )
@@ -41,7 +42,7 @@ func (s *script) outcomes() map[string]outcome {
 				continue
 			}
 			o.Why = append(o.Why, d.Sentence)
-			if d.Lost != "" && v.Lock.Data {
+			if d.Lost != "" && (v.Lock.Data || claim.ReplicatesItself(spec) || spec != nil && len(spec.Disks) > 0) {
 				o.DataLoss = d.Lost
 			}
 		}

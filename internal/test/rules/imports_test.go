@@ -227,7 +227,7 @@ var mayImport = map[string][]string{
 	"internal/test/model":      {},
 	"internal/test/mutation":   {"internal/base/cgroup", "internal/base/mounts", "internal/test/tier"},
 	"internal/test/faultfs":    {"replication/journal/disk"},
-	"internal/sandbox/sim":     {"cluster", "failover/decide", "internal/api", "failover/plan"},
+	"internal/sandbox/sim":     {"cluster", "failover/claim", "failover/decide", "internal/api", "failover/plan"},
 	"internal/sandbox/demoapp": {"internal/base/boottime", "internal/base/page", "replication"}, // as any application: the library for regions
 	"internal/sandbox/lab":     {"cluster", "internal/api", "internal/base/boottime", "internal/base/drain", "internal/base/rt", "internal/sandbox/daemons", "internal/sandbox/demoapp", "replication/memory/examples"},
 	"internal/test/operator":   {"internal/sandbox/lab/world"}, // its judge shares no code with the product

@@ -38,7 +38,8 @@ func (b *Handlers) Drain(ctx context.Context, r api.MemberRequest, p api.Progres
 	}
 	stuck := stuck(leaving)
 	if len(stuck) > 0 && !r.AllowDown {
-		return nil, api.Refusal("drain of "+r.Name+" refused", "no other node can take "+commit.ServiceList(stuck), "see hanode status for the reason. To stop such services instead, run hanode member drain --allow-down "+r.Name)
+		return nil, refuseStuck("drain of "+r.Name, leaving).
+			Offer("to stop "+commit.ServiceList(stuck)+" instead,", api.OpDrain.Command(api.MemberRequest{Name: r.Name, AllowDown: true}))
 	}
 	planned := movesOf(r.Name, leaving)
 	warnings, err := b.Verifier.VerifyMoves(ctx, r.Order, "drain of "+r.Name, p, planned...)
@@ -163,7 +164,40 @@ func drainProgress(node string, left []string, total int) string {
 }
 
 // leaver is a service that is active on a member which shall carry none; to is "" if no other node can take it now.
-type leaver struct{ service, to string }
+type leaver struct {
+	service, to string
+	refusal     *plan.Refusal // why to is ""
+}
+
+// refuseStuck explains why services cannot leave a node. Those with the same reason share the advice for the first of them.
+func refuseStuck(what string, l []leaver) *api.Error {
+	const mostReasons = 3
+	var reasons, steps, rest []string
+	affected := map[string][]string{}
+	for _, s := range l {
+		if s.refusal == nil {
+			continue
+		}
+		why := cmp.Or(s.refusal.Standbys, s.refusal.Why)
+		if affected[why] == nil {
+			if len(reasons) == mostReasons {
+				rest = append(rest, s.service)
+				continue
+			}
+			if reasons = append(reasons, why); !slices.Contains(steps, s.refusal.Do) {
+				steps = append(steps, s.refusal.Do)
+			}
+		}
+		affected[why] = append(affected[why], s.service)
+	}
+	for i, why := range reasons {
+		reasons[i] = commit.ServiceList(affected[why]) + ": " + why
+	}
+	if len(rest) > 0 {
+		reasons = append(reasons, commit.ServiceList(rest)+" either")
+	}
+	return api.Refusal(what+" refused", "no other node can take "+strings.Join(reasons, ". No other node can take "), strings.Join(steps, "; "))
+}
 
 func movesOf(from string, l []leaver) (out []inventory.Move) {
 	for _, s := range l {
@@ -241,8 +275,9 @@ func (b *Handlers) leavingNow(name string) ([]leaver, error) {
 		if !ok || look.Facts.Spec == nil {
 			continue
 		}
-		one := leaver{service: s.Name}
-		switch to, refusal := view.Switchover(look.Facts, ""); {
+		to, refusal := view.Switchover(look.Facts, "")
+		one := leaver{service: s.Name, refusal: refusal}
+		switch {
 		case refusal == nil && to != nil && look.Facts.Paused && (m.No == c.Self() || c.Alive(m.No)):
 			return nil, api.Refusal("cannot move the services off "+name, s.Name+" is paused, so it would stay there", "").
 				Offer("first", api.OpResume.Command(api.PauseRequest{Service: s.Name}))

@@ -28,7 +28,7 @@ func TestADrainReportsCounts(t *testing.T) {
 }
 
 func TestADrainWithoutMeasurementsForecastsNothing(t *testing.T) {
-	p := drainPlan(api.MemberRequest{Name: "a"}, []leaver{{"db", "b"}, {"web", "b"}}, &forecast.History{})
+	p := drainPlan(api.MemberRequest{Name: "a"}, []leaver{{service: "db", to: "b"}, {service: "web", to: "b"}}, &forecast.History{})
 	if p.OutageMs != api.NotKnown || len(p.Forecasts) != 2 || p.Forecasts[0].Basis != api.ForecastUnknown || p.Steps[0].TookMs != api.NotKnown {
 		t.Errorf("%+v", p)
 	}

@@ -147,7 +147,9 @@ func (b *Handlers) Leave(ctx context.Context, r api.LeaveRequest, p api.Progress
 		return nil, err
 	}
 	if left := stuck(leaving); len(left) > 0 && !r.Force {
-		return nil, api.Refusal("removal of "+name+" refused", "no other node can take "+commit.ServiceList(left), "see hanode status for the reason. To stop such services instead, run hanode leave --force")
+		refusal := refuseStuck("removal of "+name, leaving)
+		refusal.Do += ". To stop " + commit.ServiceList(left) + " instead, run hanode leave --force"
+		return nil, refusal
 	}
 	// MemberRemove checks again after the drain. This check keeps a refused command from moving or stopping anything.
 	removal := b.assessRemoval(ctx, "removal", name)

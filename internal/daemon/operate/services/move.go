@@ -66,7 +66,8 @@ func (b *Handlers) move(ctx context.Context, kind string, r api.MoveRequest, p a
 		}
 	}
 	out, err := commit.Persist(ctx, p, func() (*api.Outcome, error) { return b.moveOnce(ctx, kind, r, p) })
-	if errors.As(err, new(*plan.Refusal)) {
+	if refusal := new(plan.Refusal); errors.As(err, &refusal) {
+		refusal.What = strings.Replace(refusal.What, "switchover of ", kind+" of ", 1)
 		err = cmp.Or(b.Commits.NoQuorum(), err)
 	}
 	return out, moveError(err, r.Service)
