@@ -110,16 +110,27 @@ func (c *Core) followedMove(s *state.Service, f *plan.Service) *plan.PlannedMove
 		return nil
 	}
 	for _, name := range f.Spec.Requires {
-		required := c.st.ServiceByName(name)
-		if required == nil || required.LastMove <= s.LastMove {
-			continue
-		}
-		d := c.st.Decision(required.LastMove)
-		if d != nil && d.Kind == "switchover" && d.OrderedBy == "policy" && len(c.st.Compiled().Service(name).Processes) == 0 {
-			continue // an address that follows a failure is recorded as a switchover too
-		}
-		if d != nil && d.From == c.st.MemberName(s.Lock.Holder.Node) && (d.Kind == "switchover" || d.Kind == "drain" || d.Kind == "failback") {
+		if d := c.plannedDeparture(name, c.st.MemberName(s.Lock.Holder.Node), s.LastMove); d != nil {
 			return &plan.PlannedMove{Service: name, Kind: d.Kind, By: d.OrderedBy, Reason: d.Reason}
+		}
+	}
+	return nil
+}
+
+// plannedDeparture returns the move that took a service away from a node after a given decision, if that move and all later
+// ones were planned. The service may have moved again or restarted before its dependents have stopped.
+func (c *Core) plannedDeparture(service, node string, after uint64) *state.Decision {
+	for i := range slices.Backward(c.st.Decisions) {
+		switch d := &c.st.Decisions[i]; {
+		case d.ID <= after:
+			return nil
+		case d.Service != service || d.EpochTo <= d.EpochFrom || d.From == d.To:
+		case d.To == node, d.Kind != "switchover" && d.Kind != "drain" && d.Kind != "failback":
+			return nil
+		case d.Kind == "switchover" && d.OrderedBy == "policy" && len(c.st.Compiled().Service(service).Processes) == 0:
+			return nil // an address that follows a failure is recorded as a switchover too
+		case d.From == node:
+			return d
 		}
 	}
 	return nil

@@ -103,7 +103,10 @@ func (w *world) send(h *host, to int, f decide.Frame) {
 // deliver hands a frame to its receiver. Frames to an earlier run are lost with its keys.
 func (w *world) deliver(e event) {
 	h := w.hosts[e.host]
-	if !h.up || h.life != e.life {
+	if w.o.tamper != nil {
+		e.frame = w.o.tamper(e)
+	}
+	if !h.up || h.life != e.life || e.frame == nil {
 		return
 	}
 	if h.paused {

@@ -34,6 +34,8 @@ type Options struct {
 	Remounts  bool // backing file systems fail and are mounted again
 
 	Machines Machines // that carry out what nodes are ordered to do; nil: a model of them does
+
+	tamper func(event) decide.Frame // returns the frame to deliver in place of the event's; nil drops it
 }
 
 // Result is what came of a run.
