@@ -43,6 +43,9 @@ func (c *Core) View(now cluster.Instant, wall int64) *plan.View {
 		}
 	}
 	for i := range v.Members {
+		if m := &v.Members[i]; c.peers[m.No].beat != nil {
+			m.BeatAge = c.now.Sub(c.peers[m.No].at)
+		}
 		for _, o := range v.Members {
 			if m := &v.Members[i]; !hears[m.No].Has(o.No) || !hears[o.No].Has(m.No) {
 				m.Cut = m.Cut.With(o.No)

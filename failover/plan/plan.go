@@ -32,6 +32,7 @@ type Member struct {
 	Deaf    bool              // it is heard, and hears no majority of the voters itself: no lease can be renewed there
 	Fresh   bool              // its present run began a moment ago: what is known of it is not all yet, or is of the run before
 	Cut     cluster.MemberSet // whom it does not hear, or who do not hear it, though they live; only where Outlook is asked
+	BeatAge time.Duration     // of its reports; it exceeds Own if only smaller frames arrive; only where Outlook is asked
 }
 
 // Report is what a node says of a service on itself, in its beats.

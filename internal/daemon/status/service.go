@@ -71,7 +71,7 @@ func ServiceStatus(c *snapshot.Detail, view *plan.View, s *state.Service) api.Se
 	_, total, _, quorum := c.Quorum()
 	isolated := !alive && !quorum && out.State != api.StateHeld && out.State != api.StateStopped && missing(c.Snapshot) != ""
 	spareVote := hasSpareVote(c, view, h.Node)
-	verified := !f.Reports[o.Standby].Unverified
+	verified := isVerified(f, o.Standby)
 	proven := claim.ActiveStandby{SpareVote: claim.Current(spareVote), Automatic: claim.Current(o.Protected), StandbyVerified: claim.Current(verified),
 		ActiveReady: readiness(view, f, h.Node), StandbyReady: readiness(view, f, o.Standby)}.Protection(view.Timing.Kick)
 	out.Protection = api.Degraded
@@ -106,6 +106,8 @@ func ServiceStatus(c *snapshot.Detail, view *plan.View, s *state.Service) api.Se
 		out.ProtectionReasons = append(out.ProtectionReasons, api.ReasonVerifyPending)
 	case out.State == api.StateActive && proven.Holds():
 		out.Protection = proven.String()
+	case out.Note == "":
+		out.Note = lostHeartbeats(view, h.Node, o.Standby)
 	}
 	if out.Protection == api.Degraded && len(out.ProtectionReasons) == 0 && !o.Protected { // of a protected one that is not ready, the state and the note tell why
 		out.ProtectionReasons = append(out.ProtectionReasons, api.ReasonNoStandby)

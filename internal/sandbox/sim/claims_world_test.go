@@ -53,6 +53,8 @@ type machine struct {
 	heard    map[string]int64 // when each remote node was last connected
 	heldFar  map[string]bool  // the services that the other site last said it owns
 	finished []decide.OrderDone
+
+	unverified bool // its verification as a standby has not finished
 }
 
 type serviceConfig struct {
@@ -333,7 +335,7 @@ func (m *machine) tend(s *state.Service) {
 	} else if v.fs.remounted {
 		v.reportOwn()
 	}
-	now := decide.Health{Service: s.No, Unhealthy: m.broken[s.Name], Ready: !m.broken[s.Name] && !(s.Stopped && sv.Run == "everywhere")}
+	now := decide.Health{Service: s.No, Unverified: m.unverified, Unhealthy: m.broken[s.Name], Ready: !m.broken[s.Name] && !(s.Stopped && sv.Run == "everywhere")}
 	if was := m.w.script.health[onHost{m.i, s.No}]; now != was || now.Unhealthy {
 		m.w.script.health[onHost{m.i, s.No}] = now
 		if now.Unhealthy && m.gate(s.No).open {
