@@ -62,7 +62,8 @@ func TestMeasureConsole(t *testing.T) {
 	daemon := p.outerPID(nodeA)
 	p.wait(6 * time.Second) // the console notices that nobody looks
 	below("web process idle, % of a core", p.loadOf(c.process.Pid, each), 0.2)
-	below("web process idle, MiB resident", p.residentOf(c.process.Pid), 40)
+	below("web process idle, MiB of anonymous memory", p.anonymousOf(c.process.Pid), 20)
+	t.Logf("resident, including the executable: %.1f MiB", p.residentOf(c.process.Pid))
 	const rounds = 3 // with and without in turn, so that the machine's own changes cancel
 	var with, without float64
 	for range rounds {
@@ -137,4 +138,15 @@ func (p *play) residentOf(pid int) (mib float64) {
 	u, err := takenBy(fmt.Sprint("/proc/", pid))
 	p.must(err)
 	return float64(u.rss) / (1 << 20)
+}
+
+// anonymousOf returns the resident memory of a process without its executable, whose pages it shares with the daemon.
+func (p *play) anonymousOf(pid int) (mib float64) {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	p.must(err)
+	_, value, _ := strings.Cut(string(status), "RssAnon:")
+	var kib float64
+	_, err = fmt.Sscan(value, &kib)
+	p.must(err)
+	return kib / 1024
 }
