@@ -22,14 +22,14 @@ const twoSites = `service "db" {
 func TestTheOtherSiteRunsTheMirrorOfAService(t *testing.T) {
 	paris := mustParse(t, twoSites, AtSite("paris")).Services[0]
 	const own = "# of lyon\nservice \"web\" { nodes = [\"c\"] }\n"
-	text := WithBlock([]byte(own), "db", []byte(`service "db" {}`))
-	text = WithBlock(text, "db", BlockOf([]byte(own+twoSites), "db"))
-	if string(text) != own+"\n"+twoSites || BlockOf(WithBlock(text, "db", nil), "db") != nil {
+	text := WithBlocks(own, ServiceText{"db", `service "db" {}`})
+	text = WithBlocks(text, ServiceText{"db", Blocks(own + twoSites)["db"]})
+	if text != own+"\n"+twoSites || Blocks(WithBlocks(text, ServiceText{Service: "db"}))["db"] != "" {
 		t.Errorf("the site's own text has changed:\n%s", text)
 	}
 	members := WithMembers(Member{Name: "c", Role: cluster.RoleNode},
 		Member{Name: "a", Role: cluster.RoleGuest, Site: "paris"})
-	lyon := mustParse(t, string(text), members, AtSite("lyon")).Service("db")
+	lyon := mustParse(t, text, members, AtSite("lyon")).Service("db")
 	if len(paris.VIPs) != 1 || paris.VIPs[0].Sites[0] != "paris" || !reflect.DeepEqual(paris.VIPs, lyon.FarVIPs) || !reflect.DeepEqual(lyon.VIPs, paris.FarVIPs) {
 		t.Errorf("paris takes %v, lyon %v", paris.VIPs, lyon.VIPs)
 	}
@@ -42,5 +42,20 @@ func TestAnAutomaticSiteFailoverNeedsAnArbiter(t *testing.T) {
 	_, ds := Parse("x.hcl", []byte(twoSites), WithArbiter(false))
 	if len(ds) != 1 || ds[0].Line != 3 || !strings.Contains(ds[0].What, "requires an arbiter") {
 		t.Errorf("%v", ds)
+	}
+}
+
+func TestSeveralBlocksAreReplacedAtOnce(t *testing.T) {
+	const src = "service \"a\" {}\n# kept\nservice \"b\" {}\nservice \"c\" {}\n"
+	edits := []ServiceText{{"d", "D"}, {"c", "C"}, {"b", ""}, {"a", "A"}, {"missing", ""}}
+	for _, bom := range []string{"", "\ufeff"} {
+		if got, want := WithBlocks(bom+src, edits...), bom+"A\n# kept\n\nC\n\nD\n"; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	for i := range src {
+		if got := WithBlocks(src[:i]+src[i+1:], edits...); !strings.Contains(got, "D") {
+			t.Errorf("without byte %d: %q", i, got)
+		}
 	}
 }

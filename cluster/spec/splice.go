@@ -2,42 +2,63 @@ package spec
 
 import (
 	"bytes"
-	"slices"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 )
 
-// BlockOf is the text of a service's block in a spec that Parse has accepted; nil: there is none.
-func BlockOf(src []byte, service string) []byte {
-	at, found := rangeOfService(src, service)
-	if !found {
-		return nil
+// ServiceText is the text of a service's block.
+type ServiceText struct{ Service, Text string }
+
+// Blocks returns the text of each service's block, by name, in a spec that Parse has accepted.
+func Blocks(src string) map[string]string {
+	texts := map[string]string{}
+	for _, b := range serviceBlocks(src) {
+		texts[b.Labels[0]] = src[b.Range().Start.Byte:b.Range().End.Byte]
 	}
-	return at.SliceBytes(src)
+	return texts
 }
 
-// WithBlock returns the text of a spec with block in the place of the service's, or else at its
-// end. A nil block removes the service. The rest of the text stays as it is.
-func WithBlock(src []byte, service string, block []byte) []byte {
-	if at, found := rangeOfService(src, service); found {
-		return slices.Concat(src[:at.Start.Byte], block, src[at.End.Byte:])
-	}
-	if block == nil {
+// WithBlocks returns the text of a spec with each block in the place of its service's, or else at the
+// end. An empty block removes the service. The rest of the text stays as it is.
+func WithBlocks(src string, blocks ...ServiceText) string {
+	if len(blocks) == 0 {
 		return src
 	}
-	if src = bytes.TrimRight(src, "\r\n"); len(src) > 0 {
-		src = slices.Concat(src, []byte("\n\n"))
+	pending := map[string]string{}
+	for _, b := range blocks {
+		pending[b.Service] = b.Text
 	}
-	return slices.Concat(src, block, []byte("\n"))
-}
-
-func rangeOfService(src []byte, service string) (hcl.Range, bool) {
-	f, _ := hclsyntax.ParseConfig(src, "", hcl.InitialPos)
-	for _, b := range f.Body.(*hclsyntax.Body).Blocks {
-		if b.Type == "service" && slices.Equal(b.Labels, []string{service}) {
-			return b.Range(), true
+	var out []byte
+	copied := 0
+	for _, b := range serviceBlocks(src) {
+		if text, ok := pending[b.Labels[0]]; ok {
+			out = append(out, src[copied:b.Range().Start.Byte]+text...)
+			copied = b.Range().End.Byte
+			delete(pending, b.Labels[0])
 		}
 	}
-	return hcl.Range{}, false
+	out = append(out, src[copied:]...)
+	for _, b := range blocks {
+		if text := pending[b.Service]; text != "" {
+			if out = bytes.TrimRight(out, "\r\n"); len(out) > 0 {
+				out = append(out, "\n\n"...)
+			}
+			out = append(out, text+"\n"...)
+			delete(pending, b.Service)
+		}
+	}
+	return string(out)
+}
+
+// serviceBlocks tolerates syntax errors, because apply adds blocks to a file before it validates it.
+func serviceBlocks(src string) (blocks []*hclsyntax.Block) {
+	f, _ := hclsyntax.ParseConfig([]byte(src), "", hcl.InitialPos)
+	end := 0
+	for _, b := range f.Body.(*hclsyntax.Body).Blocks {
+		if at := b.Range(); b.Type == "service" && len(b.Labels) == 1 && end <= at.Start.Byte && at.CanSliceBytes(f.Bytes) {
+			blocks, end = append(blocks, b), at.End.Byte
+		}
+	}
+	return blocks
 }

@@ -88,7 +88,10 @@ func (c *Core) Agent(service string) (ticket.Agent, bool) {
 
 // MayBeFollowed says whether this site may serve a service while the other site may have a replica of it (T14).
 func (c *Core) MayBeFollowed(s *state.Service) bool {
-	agent, _ := c.Agent(s.Name)
+	var agent ticket.Agent
+	if v := c.find(s.No); c.runsTicket(v) {
+		agent = v.sites.Agent
+	}
 	return c.st.Confirmed(s) && agent.MayBeFollowed(c.now, &s.Lock.Ticket)
 }
 

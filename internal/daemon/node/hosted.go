@@ -74,7 +74,9 @@ func (r *roster) byNo(no cluster.ServiceNo) *hosted {
 
 // byName is the same for a caller that knows the name.
 func (r *roster) byName(name string) *hosted {
-	for _, s := range r.list() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, s := range r.services {
 		if s.Name == name {
 			return s
 		}

@@ -268,12 +268,9 @@ func (h *Host) addTexts(t *Told, source []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.source != t.Spec {
-		h.source, h.texts = t.Spec, map[string]string{}
+		h.source, h.texts = t.Spec, spec.Blocks(string(source))
 	}
 	for i, b := range t.Blocks {
-		if h.texts[b.Service] == "" {
-			h.texts[b.Service] = string(spec.BlockOf(source, b.Service))
-		}
 		t.Blocks[i].Text = h.texts[b.Service]
 	}
 }

@@ -36,10 +36,14 @@ func SharedOf(c *decide.Core) (all []Shared) {
 	own := membership.SiteOf(st)
 	for i := range st.Services {
 		v := &st.Services[i]
-		spec, t := st.Compiled().Service(v.Name), &v.Lock.Ticket
+		t := &v.Lock.Ticket
 		if t.Phase == ticket.None {
 			continue
 		}
+		if all == nil {
+			all = make([]Shared, 0, len(st.Services)-i)
+		}
+		spec := st.Compiled().Service(v.Name)
 		s := Shared{Spec: spec, Peer: t.Other, Ticket: *t, Arbitrated: t.Arbiter != ""}
 		s.Followed = c.MayBeFollowed(v)
 		if spec.OtherSite() == s.Peer {
@@ -155,8 +159,10 @@ func unbar(c *decide.Core, v *state.Service) *api.Remedy {
 }
 
 func SharedNamed(all []Shared, name string) *Shared {
-	if i := slices.IndexFunc(all, func(s Shared) bool { return s.Name == name }); i >= 0 {
-		return &all[i]
+	for i := range all { // slices.IndexFunc would copy each element
+		if all[i].Name == name {
+			return &all[i]
+		}
 	}
 	return nil
 }

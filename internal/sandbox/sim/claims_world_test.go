@@ -194,7 +194,7 @@ func (c *datacenter) compile(text string) *state.SpecApply {
 		source = fmt.Appendf(nil, "cluster {\nprofile = %q\n}\n", c.d.profile)
 		for _, s := range c.d.services {
 			if strings.Contains(s.options, "remote") {
-				source = append(append(source, spec.BlockOf([]byte(text), s.name)...), '\n')
+				source = append(append(source, spec.Blocks(text)[s.name]...), '\n')
 			}
 		}
 	}

@@ -120,7 +120,7 @@ func TestAMoveForTheOtherSiteEndsWhenNobodyFollowsIt(t *testing.T) {
 
 func TestTheHeirWaitsForTheLatestSpec(t *testing.T) {
 	try := query(t, func(b *Handlers, ctx context.Context, text string) (any, error) {
-		return b.expect(ctx, fromX, site.Block{Service: "db", Text: string(spec.BlockOf([]byte(text), "db"))})
+		return b.expect(ctx, fromX, site.Block{Service: "db", Text: spec.Blocks(text)["db"]})
 	}, sharedDB())
 	try("arrives", Block("db", "a b", Check, Remote), `took=1s`, After(time.Second, sharedDB(Check)))
 	try("does not arrive", Block("db", "a b", Check, Remote), `failed~has not received the latest spec`)

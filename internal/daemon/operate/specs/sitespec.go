@@ -49,21 +49,15 @@ func unlinked(st *state.State, all []snapshot.Shared) (guests []spec.Member) {
 	return guests
 }
 
-func BlockOf(text, service string) string { return string(spec.BlockOf([]byte(text), service)) }
-
-func withBlock(text, service, block string) string {
-	return string(spec.WithBlock([]byte(text), service, []byte(block)))
-}
-
 // withAway adds to a file the services that another site holds, unless it has or removes them.
 func (in *inForce) withAway(r *api.ApplyRequest) string {
-	text := r.Text
+	var away []spec.ServiceText
 	for _, s := range in.shared {
-		if s.State == api.SiteAway && BlockOf(text, s.Name) == "" && !slices.Contains(r.Remove, s.Name) {
-			text = withBlock(text, s.Name, BlockOf(in.source, s.Name))
+		if s.State == api.SiteAway && BlockOf(r.Text, s.Name) == "" && !slices.Contains(r.Remove, s.Name) {
+			away = append(away, spec.ServiceText{Service: s.Name, Text: BlockOf(in.source, s.Name)})
 		}
 	}
-	return text
+	return spec.WithBlocks(r.Text, away...)
 }
 
 // ownedHere refuses changes to services that another site holds, and says where to make them.
@@ -246,7 +240,7 @@ func (b *Handlers) checkBlocks(ctx context.Context, from site.Caller, blocks []s
 // withBlocks is this site's spec with the blocks that another site holds, and the services that change.
 // A block whose name is taken here is left out, and named in the error.
 func (in *inForce) withBlocks(from string, blocks []site.Block) (text string, changed []string, taken error) {
-	text = in.source
+	var copies []spec.ServiceText
 	for _, k := range blocks {
 		here := snapshot.SharedNamed(in.shared, k.Service)
 		switch known := in.spec != nil && in.spec.Service(k.Service) != nil; {
@@ -254,11 +248,11 @@ func (in *inForce) withBlocks(from string, blocks []site.Block) (text string, ch
 		case known && (here == nil || here.Peer != from):
 			taken = fmt.Errorf("%s already has a different service named %s", in.site, k.Service)
 		case known && (here.State != api.SiteAway || k.Term < here.Term): // one of the two has yet to hear of a move
-		case !known || !strings.Contains(text, k.Text):
-			text, changed = withBlock(text, k.Service, k.Text), append(changed, k.Service)
+		case !known || !strings.Contains(in.source, k.Text):
+			copies, changed = append(copies, spec.ServiceText{Service: k.Service, Text: k.Text}), append(changed, k.Service)
 		}
 	}
-	return text, changed, taken
+	return spec.WithBlocks(in.source, copies...), changed, taken
 }
 
 func (in *inForce) parseCopy(text string) (*cluster.Spec, error) {
@@ -279,12 +273,13 @@ func (in *inForce) parseCopy(text string) (*cluster.Spec, error) {
 func (in *inForce) copyOf(told *site.Told) (*state.Command, error) {
 	text, copied, taken := in.withBlocks(told.Site, told.Blocks)
 	var gone []string
+	var removals []spec.ServiceText
 	for _, s := range in.shared {
 		if s.State == api.SiteAway && s.Peer == told.Site && slices.Contains(told.Unshared, s.Name) {
-			text, gone = withBlock(text, s.Name, ""), append(gone, s.Name)
+			removals, gone = append(removals, spec.ServiceText{Service: s.Name}), append(gone, s.Name)
 		}
 	}
-	if text == in.source {
+	if text = spec.WithBlocks(text, removals...); text == in.source {
 		return nil, taken
 	}
 	next, err := in.parseCopy(text)

@@ -1,6 +1,7 @@
 package specs
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/hanode/hanode/cluster"
@@ -34,5 +35,28 @@ func TestASiteThatWasBuiltAnewDeletesNoService(t *testing.T) {
 	}
 	if cmd, err := in.copyOf(&site.Told{Site: "paris", Unshared: []string{"db"}}); err != nil || cmd == nil || len(cmd.SpecApply.Remove) != 1 {
 		t.Errorf("paris has deleted db: %+v, %v", cmd, err)
+	}
+}
+
+// Allocations measure the work, because they do not depend on the load of the machine.
+func TestCopyingBlocksAllocatesInProportionToTheirNumber(t *testing.T) {
+	allocations := func(services int) float64 {
+		var blocks []site.Block
+		var shared []snapshot.Shared
+		for i := range services {
+			name := fmt.Sprint("s", i)
+			blocks = append(blocks, site.Block{Service: name, Text: fmt.Sprintf("service %q {}", name), Held: true})
+			shared = append(shared, snapshot.Shared{SiteService: api.SiteService{Name: name, State: api.SiteAway}})
+		}
+		return testing.AllocsPerRun(1, func() {
+			text, _, _ := new(inForce).withBlocks("paris", blocks)
+			in := inForce{source: text, shared: shared}
+			if got := in.withAway(&api.ApplyRequest{}); got != text || BlockOf(text, "s7") != blocks[7].Text {
+				t.Fatalf("copied:\n%s\nadded to an empty file:\n%s", text, got)
+			}
+		})
+	}
+	if few, many := allocations(20), allocations(200); many > 20*few {
+		t.Errorf("20 services take %v allocations, and 200 take %v", few, many)
 	}
 }
