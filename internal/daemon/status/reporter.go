@@ -18,6 +18,7 @@ import (
 type Reporter struct {
 	Deps
 	surveys surveyCache
+	polls   poller
 }
 
 // Status returns the state of the cluster. A local status asks no other node.

@@ -39,7 +39,8 @@ func (b *Reporter) UntilService(ctx context.Context, name string, p api.Progress
 		if s.Note != "" {
 			now += ": " + s.Note
 		}
-		return done(s), now
+		own := *s // other waits share st
+		return done(&own), now
 	})
 }
 
@@ -67,8 +68,9 @@ var errNotThere = errors.New("state not reached")
 func (b *Reporter) watch(ctx context.Context, p api.Progress, look func(*api.Status) (done bool, now string, err error)) (last string, err error) {
 	t := time.NewTicker(20 * time.Millisecond)
 	defer t.Stop()
+	read := func() (*api.Status, error) { return b.Status(ctx, api.StatusQuery{Local: true}) }
 	for {
-		st, err := b.Status(ctx, api.StatusQuery{Local: true})
+		st, err := b.polls.get(read)
 		if err != nil {
 			return last, err
 		}

@@ -336,7 +336,7 @@ func TestIncidentOfALostSite(t *testing.T) {
 		o.types(nodeA, "hanode apply many.hcl --yes")
 		headlineAtLyon := func() (h api.Headline) {
 			var st api.Status
-			if out, _ := o.sh(lyon, "hanode status --json"); json.Unmarshal([]byte(out), &st) == nil && len(st.Services) == n {
+			if out, _ := o.sh(lyon, "hanode status --json"); json.Unmarshal([]byte(out), &st) == nil && len(st.Services) == n && st.Headline != nil {
 				h = *st.Headline
 			}
 			return h
