@@ -140,7 +140,9 @@ func narrow(s *api.Status, service string) error {
 		return owner != service && s.Service(owner) != nil && s.Member(a.Object) == nil
 	})
 	s.Incidents = slices.DeleteFunc(s.Incidents, func(in api.Incident) bool {
-		return in.Cause == api.CauseService && in.Object != service && !slices.ContainsFunc(s.Alarms, func(a api.Alarm) bool { return a.Incident == in.ID })
+		hit := in.Object == service || slices.ContainsFunc(in.Unserved, func(u api.Unserved) bool { return u.Service == service })
+		onlyServices := in.Cause == api.CauseService || !in.Active() && in.Affected > 0 && in.Affected == len(in.Unserved)
+		return onlyServices && !hit && !slices.ContainsFunc(s.Alarms, func(a api.Alarm) bool { return a.Incident == in.ID })
 	})
 	s.Services, s.Next = api.List[api.Service]{*v}, nil
 	if s.Headline != nil {

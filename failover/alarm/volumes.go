@@ -120,7 +120,7 @@ var (
 		Clears:  "When the rewind has finished"})
 
 	Divergent = declare(Kind{Code: "divergent", Severity: Warn, Ends: WithCopy, Part: Consequence,
-		Text:    "{node} has divergent writes of {object} that exist on no other node: {operations}",
+		Text:    "{node} has divergent writes of {object} that are not in the service's current data: {operations}",
 		Remedy:  "review them with hanode volume divergent list {object}",
 		Section: VolumeSection,
 		Meaning: "Writes that no other node has were saved as a divergent set.",

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/failover/plan"
 )
@@ -19,9 +20,7 @@ func (c *Core) lostBy(v *service, g lock.Grant) string {
 		NeverServed: s.Lock.Epoch == 0 || c.st.NeverServed(s), Flushed: release.drained(), FlushedAtShutdown: c.st.FlushedAtShutdown(s)}
 	p.Stale = c.facts(v).Stale(g.To.Node)
 	p.Recreated = s.Lock.Holder.Node != 0 && s.Lock.Holder.Inc == 0 && p.Spec != nil && len(p.Spec.Volumes) > 0 && s.Files > 1
-	last := c.st.Decision(s.LastMove) // a site claim raises the epoch without a move
-	recovered := s.Lock.Holder.Node == 0 && s.Lock.Forced != 0 && (last == nil || last.EpochTo < s.Lock.Forced)
-	p.Forked = c.st.ForkCount > 0 && (recovered || s.Since == 0 && s.AwaitsFirstStart())
+	p.Forked = c.isForked(s)
 	if len(g.Reports) > 0 {
 		p.CachesLost = plan.WhyAllLostWrites(&s.Lock)
 	}
@@ -29,6 +28,13 @@ func (c *Core) lostBy(v *service, g lock.Grant) string {
 		p.LostOnArrival = arrival.Lost
 	}
 	return p.Loss().String()
+}
+
+// isForked reports whether a service has not started since the cluster was recovered or restored.
+func (c *Core) isForked(s *state.Service) bool {
+	last := c.st.Decision(s.LastMove) // a site claim raises the epoch without a move
+	recovered := s.Lock.Holder.Node == 0 && s.Lock.Forced != 0 && (last == nil || last.EpochTo < s.Lock.Forced)
+	return c.st.ForkCount > 0 && (recovered || s.Since == 0 && s.AwaitsFirstStart())
 }
 
 // drained also understands older versions, which do not set Flushed. They send these kinds only after a drain.

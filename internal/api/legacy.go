@@ -89,6 +89,16 @@ func (o Obstacle) DeadMount() bool {
 	return strings.Contains(o.What, "transport endpoint is not connected") || strings.Contains(o.What, "software caused connection abort")
 }
 
+// IsRollback reports whether the sentence of a move describes a rollback. Its kind is switchover, for older versions.
+func IsRollback(sentence string) bool {
+	return strings.HasSuffix(sentence, " failed and was rolled back")
+}
+
+// FollowsRecovery reports whether a decision is the first start after recover or restore.
+func (d *Decision) FollowsRecovery() bool {
+	return strings.HasSuffix(d.Sentence, "recovered or restored the cluster")
+}
+
 // ArbiterUnreachable reports whether that is what prevents an automatic site failover. Nodes report it only as text.
 func (s *SiteService) ArbiterUnreachable() bool {
 	return strings.Contains(s.NotAutomatic, "arbiter is unreachable")

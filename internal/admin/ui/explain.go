@@ -107,7 +107,9 @@ func decisionTitle(d *api.Decision) string {
 		t += fmt.Sprintf(", epoch %d to %d", d.EpochFrom, d.EpochTo)
 	}
 	switch {
-	case d.OrderedBy == "", d.OrderedBy == "policy" && d.Kind == "drain": // an operator drained the node in an earlier decision
+	case api.IsRollback(d.Sentence):
+		return t + ", automatic rollback"
+	case d.OrderedBy == "", d.OrderedBy == "policy" && (d.Kind == "drain" || d.FollowsRecovery()): // an operator caused it in an earlier decision
 		return t
 	case d.OrderedBy == "policy":
 		return t + ", automatic"

@@ -164,6 +164,9 @@ func Incident(w io.Writer, in *api.Incident, all bool, o Options) {
 	next(w, o, commands)
 }
 
+// maxLossInTable is the longest statement of a loss that the narrow last column repeats from the summary.
+const maxLossInTable = 30
+
 func incidentServices(w io.Writer, in *api.Incident, all bool, o Options) {
 	shown := in.Services
 	if !all {
@@ -178,7 +181,11 @@ func incidentServices(w io.Writer, in *api.Incident, all bool, o Options) {
 		if v.Clients == api.ClientsDown {
 			clients.style = red
 		}
-		rows = append(rows, []cell{c(clean(v.Name)), c(orDash(v.From)), c(orDash(v.To)), c(incident.Outage(v)), clients, c(orDash(v.Decision)), c(orDash(incident.LostText(v)))})
+		lost := incident.LostText(v)
+		if runes(lost) > maxLossInTable && strings.Contains(in.Lost, strings.TrimSuffix(lost, ".")) {
+			lost = "see above"
+		}
+		rows = append(rows, []cell{c(clean(v.Name)), c(orDash(v.From)), c(orDash(v.To)), c(incident.Outage(v)), clients, c(orDash(v.Decision)), c(orDash(lost))})
 	}
 	fmt.Fprintln(w)
 	table(w, o, []column{{"SERVICE", 0}, {"FROM", 0}, {"TO", 0}, {"OUTAGE", 0}, {"CLIENTS", 0}, {"DECISION", 0}, {"DATA LOST", 0}}, rows)

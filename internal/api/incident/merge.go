@@ -126,18 +126,28 @@ func absorb(into, other *api.Incident) {
 			into.Alarms[i].Count = max(into.Alarms[i].Count, a.Count)
 		} else {
 			into.Alarms = append(into.Alarms, a)
+			if a.Code == alarm.FailedOver.Code && into.Affected == 0 && into.Cause == api.CauseNode && ofItself(other) {
+				into.Summary = "No service failed over from " + into.Object + ". It reports failovers from other nodes during that time."
+			}
 		}
 	}
 	// An urgent alarm that only the other node has must not hide behind an earlier acknowledgment.
-	if other.AckedBy == "" && slices.ContainsFunc(other.Alarms, func(a api.IncidentAlarm) bool { return a.Severity == alarm.Crit || a.Code == alarm.Divergent.Code }) {
+	if other.AckedBy == "" && hasUrgentAlarm(other) {
 		into.AckedBy, into.AckedAt = "", api.Time{}
 	}
+}
+
+func hasUrgentAlarm(in *api.Incident) bool {
+	return slices.ContainsFunc(in.Alarms, func(a api.IncidentAlarm) bool { return a.Severity == alarm.Crit || a.Code == alarm.Divergent.Code })
 }
 
 // MergeInto adds the incidents of other nodes to a status, sorts them by importance, and makes its alarms refer to them.
 func MergeInto(s *api.Status, others ...[]api.Incident) {
 	s.Incidents = Merge(append(others, s.Incidents)...)
 	slices.SortStableFunc(s.Incidents, func(a, b api.Incident) int {
+		if !a.Active() && !b.Active() { // Merge has put the newest first
+			return cmp.Or(compareBool(a.AckedBy != "", b.AckedBy != ""), compareBool(hasUrgentAlarm(&b), hasUrgentAlarm(&a)))
+		}
 		return cmp.Or(compareBool(a.AckedBy != "", b.AckedBy != ""), compareBool(b.Active(), a.Active()), compareSeverity(a.Severity, b.Severity))
 	})
 	for i := range s.Alarms {

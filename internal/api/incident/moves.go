@@ -16,6 +16,7 @@ const (
 	NodeOverloaded               // its node handed it over because it was too slow
 	ServiceFailed                // its node handed it over because it failed there
 	SiteLost                     // it changed sites by a failover, or by a switchover that accepted data loss
+	RolledBack                   // it returned from the target of a planned move that failed
 )
 
 // Move is a grant in the cluster's log, or a site failover.
@@ -27,6 +28,8 @@ type Move struct {
 	Zero              time.Time // when the service was last served, or when its node detected that it had failed
 	Shutdown          bool      // From handed it over because its daemon was stopping
 	Forced            bool
+	Requested         bool   // by an operator
+	Reverts           string // for RolledBack: the planned move, as in "drain of a"
 	Sentence, Lost    string
 }
 
@@ -41,7 +44,7 @@ func (t *Tracker) Moved(m Move, now time.Time) {
 		if r = t.causeOf(m, now); r == nil {
 			return
 		}
-		if m.Reason == ServiceFailed && !k.unserved.IsZero() && k.unserved.Before(since) { // the failed restarts before the move
+		if (m.Reason == ServiceFailed || m.Reason == RolledBack) && !k.unserved.IsZero() && k.unserved.Before(since) { // the failed restarts before the move
 			if since = k.unserved; since.Before(r.Began) {
 				r.Began = since
 			}
@@ -51,7 +54,15 @@ func (t *Tracker) Moved(m Move, now time.Time) {
 		r.blame(m.From)
 		r.noteFailure(m.Service, m.From, since)
 	}
+	if m.Reason == RolledBack && r.Cause == api.CauseService && (r.Object == "" || r.Object == m.From) {
+		r.Object, r.Reverted = m.From, m.Reverts
+	}
 	o := t.affect(r, m.Service, m.From, since, now)
+	few := len(r.Services) <= maxNames
+	if few && !o.movedAt.IsZero() && o.To == m.From && m.To != m.From && !o.Sites {
+		r.note(o.movedAt, m.Service+" moved to "+o.To+", but did not become ready there.")
+	}
+	o.movedAt = now
 	if o.Decision == "" && o.Relapses == 0 && m.Zero.Sub(o.Since) < time.Second { // the decision knows better than a sample
 		o.Began, o.Since = m.Zero, m.Zero
 	}
@@ -66,6 +77,8 @@ func (t *Tracker) Moved(m Move, now time.Time) {
 	}
 	if t.readiness[m.Decision] = o; m.Forced {
 		r.note(now, period(clip(m.Sentence)))
+	} else if few && (m.Reason == RolledBack || m.Reason == Planned && m.Requested) {
+		r.note(now, m.Service+": "+period(clip(m.Sentence)))
 	}
 	if m.Reason != Planned {
 		k.moved, r.LastMove, r.AtStart = r, now, r.AtStart && r.Cause != api.CauseService
@@ -88,6 +101,11 @@ func (t *Tracker) causeOf(m Move, now time.Time) *record {
 	switch m.Reason {
 	case Planned:
 		return nil
+	case RolledBack: // services that depend on each other return one after the other
+		if r := t.recent(api.CauseService, m.From, now, sameFault); r != nil && r.Reverted == m.Reverts && r.AckedBy == "" && r.Digest == nil {
+			return r
+		}
+		fallthrough
 	case ServiceFailed:
 		return t.serviceIncident(m.Service, m.From, m.Zero, now)
 	case SiteLost:

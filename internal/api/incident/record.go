@@ -21,6 +21,7 @@ type record struct {
 	Missing  []string `json:",omitempty"` // for a lost quorum: the voters that were unreachable
 	AlsoOn   []string `json:",omitempty"` // for failed services: the other nodes on which they failed afterwards
 	Handover string   `json:",omitempty"` // for a node: a sentence about the services that it handed over as its daemon stopped
+	Reverted string   `json:",omitempty"` // for failed services: the planned move that was rolled back, as in "drain of a"
 	Severity string
 	lifetime
 	evidence
@@ -93,6 +94,9 @@ type outage struct {
 	Brief        bool          `json:",omitempty"` // it was not serving shortly after Until, so it may not have served at all
 	Sites        bool          `json:",omitempty"` // it has moved between the sites
 	Unknown      bool          `json:",omitempty"`
+	ReportedBy   string        `json:",omitempty"` // the other site, if Until is only when this node learned of the recovery there
+
+	movedAt time.Time // of its last move
 }
 
 func (o *outage) isOpen() bool { return o != nil && o.Until.IsZero() }
@@ -102,6 +106,8 @@ func (o *outage) lastFailedOn() string { return cmp.Or(o.FailedOn, o.From) }
 // recovery is the entry of the timeline for the end of the latest period of downtime.
 func (o *outage) recovery() string {
 	switch {
+	case o.ReportedBy != "":
+		return "Site " + o.ReportedBy + " reported that " + o.Name + " is serving clients."
 	case o.Brief && o.To == "":
 		return o.Name + " was started."
 	case o.Brief:
@@ -117,7 +123,7 @@ func (o *outage) recovery() string {
 func (o *outage) reopen(since time.Time) {
 	since = slices.MaxFunc([]time.Time{since, o.Since, o.Until}, time.Time.Compare)
 	o.Relapses++
-	o.Brief, o.Recorded = false, 0
+	o.Brief, o.Recorded, o.ReportedBy, o.movedAt = false, 0, "", time.Time{}
 	o.Earlier += max(0, o.Until.Sub(o.Since))
 	o.Estimated = o.Estimated || !o.Measured
 	o.Since, o.Until, o.Zero, o.Measured, o.Clients = since, time.Time{}, time.Time{}, false, api.ClientsDown
@@ -213,6 +219,8 @@ func (r *record) presentTitle() string {
 	switch r.Cause {
 	case api.CauseService:
 		switch names := r.names(nil); {
+		case r.Reverted != "":
+			return "The " + r.Reverted + " failed on " + r.Object + " and was rolled back."
 		case r.Slow && r.Object == "":
 			return services(names) + agree(names, " was", " were") + " down during a move."
 		case r.Slow:
@@ -315,17 +323,13 @@ func compareBool(a, b bool) int {
 
 // summarize says what moved, for how long services were down, and what was lost.
 func (r *record) summarize(in *api.Incident) {
-	var moved, targets, down, unknown, recovered, losses []string
+	var moved, targets, down, unknown, recovered []string
 	var longest *api.IncidentService
-	lostBy, allKnown := map[string][]string{}, true
+	allKnown := true
 	for i := range in.Services {
 		v := &in.Services[i]
 		if v.To != "" && v.To != v.From {
 			moved, targets = append(moved, v.Name), addOnce(targets, v.To)
-		}
-		if v.To != "" {
-			lost := cmp.Or(v.Lost, "unknown")
-			losses, lostBy[lost] = addOnce(losses, lost), append(lostBy[lost], v.Name)
 		}
 		switch v.Clients {
 		case api.ClientsDown:
@@ -344,7 +348,7 @@ func (r *record) summarize(in *api.Incident) {
 		in.LongestOutageMs = longest.OutageMs
 	}
 	text := []string{r.Handover, failedOver(moved, targets)}
-	if r.Cause == api.CauseService && r.LastMove.IsZero() && len(moved) > 0 { // all moves were planned
+	if r.Cause == api.CauseService && (r.LastMove.IsZero() || r.Reverted != "") && len(moved) > 0 { // all moves were planned
 		text[1] = services(moved) + " moved to " + list(targets, "and") + "."
 	}
 	if len(down) > 0 {
@@ -354,7 +358,7 @@ func (r *record) summarize(in *api.Incident) {
 		text = append(text, services(unknown)+" may be down.")
 	}
 	counted := "."
-	if r.Cause == api.CauseService && !r.Slow { // clients may have been affected earlier, for example while a check was timing out
+	if r.Cause == api.CauseService && !r.Slow && r.Reverted == "" { // clients may have been affected earlier, for example while a check was timing out
 		counted = " after the failure was detected."
 	} else if r.Cause == api.CauseSite && r.Observed && !r.LastMove.IsZero() {
 		counted = ", or less if " + r.Object + " served clients while it was unreachable."
@@ -376,7 +380,24 @@ func (r *record) summarize(in *api.Incident) {
 		text = append(text, "The longest of "+fmt.Sprint(len(recovered))+" outages lasted "+Outage(*longest)+counted)
 	}
 	in.Summary = sentences(append(text, r.suspectSentence())...)
-	if len(losses) > 1 {
+	in.Lost = lossOf(in.Services)
+}
+
+// lossOf says what the services have lost. It names them unless one result applies to all.
+func lossOf(all []api.IncidentService) string {
+	var losses, pending []string
+	lostBy := map[string][]string{}
+	for _, v := range all {
+		if lost := LostText(v); v.To != "" {
+			losses, lostBy[lost] = addOnce(losses, lost), append(lostBy[lost], v.Name)
+		} else if stillDown(v) {
+			pending = append(pending, v.Name)
+		}
+	}
+	if len(losses) == 0 {
+		return ""
+	}
+	if len(lostBy[losses[0]]) < len(all) {
 		for i, lost := range losses {
 			losses[i] = strings.TrimSuffix(lost, ".") + " (" + services(lostBy[lost]) + ")"
 		}
@@ -384,9 +405,10 @@ func (r *record) summarize(in *api.Incident) {
 	if len(losses) > maxNames {
 		losses = []string{"see the result for each service"}
 	}
-	if len(losses) > 0 {
-		in.Lost = "Data lost: " + period(strings.Join(losses, "; "))
+	if len(pending) > 0 {
+		losses = append(losses, "not known yet ("+services(pending)+")")
 	}
+	return "Data lost: " + period(strings.Join(losses, "; "))
 }
 
 // Outage says for how long a service was down, and marks an estimate as one.
@@ -396,6 +418,8 @@ func Outage(v api.IncidentService) string {
 		return "unknown"
 	case v.Measured:
 		return human.Duration(v.OutageMs.D())
+	case v.OutageMs.D() >= 10*time.Second: // the same number as in the list of incidents
+		return "about " + human.Duration(v.OutageMs.D())
 	}
 	return "about " + human.Duration(max(time.Second, v.OutageMs.D().Round(time.Second)))
 }
@@ -409,6 +433,8 @@ func (r *record) milestones() (out []api.IncidentEntry) {
 	}
 	if r.Digest != nil {
 		add(r.Began, r.Digest.Title)
+	} else if r.Reverted != "" { // the rollback has its own entry
+		add(r.Began, services(r.names(nil))+" stopped serving clients.")
 	} else {
 		add(r.Began, r.presentTitle())
 	}
@@ -477,7 +503,7 @@ func (r *record) actions() (out []string) {
 			codes, out = append(codes, a.Code), addOnce(out, instruction(strings.TrimPrefix(a.Remedy, r.revertRemedy())))
 		}
 	}
-	if moved := r.names(func(o *outage) bool { return o.To != "" && o.To != o.From && !o.Sites }); len(moved) > 0 && !r.active() && !r.Removed && r.Cause != api.CauseSite {
+	if moved := r.names(func(o *outage) bool { return o.To != "" && o.To != o.From && !o.Sites }); len(moved) > 0 && !r.active() && !r.Removed && r.Cause != api.CauseSite && r.Reverted == "" {
 		out = append(out, "To move "+services(moved)+" back, run hanode failback "+agree(moved, moved[0], "--all")+".")
 	}
 	return out

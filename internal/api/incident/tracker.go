@@ -368,6 +368,11 @@ func (t *Tracker) recover(r *record, o *outage, v *api.Service, clients api.Clie
 		return
 	}
 	o.Until, o.Clients = now, clients
+	if v.State == api.StateAway {
+		if o.ReportedBy = v.Site; o.Decision == "" {
+			o.Note = "site " + v.Site + " owns it"
+		}
+	}
 }
 
 // attribute finds the cause of a service that is not being served, and has no open outage.

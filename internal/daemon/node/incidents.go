@@ -50,6 +50,7 @@ func (n *Node) noteServiceDecision(cmd *state.Command, d *state.Decision, o stat
 			m.Lost = claim.RecordedLoss(d.Lost, spec.Service(d.Service))
 		}
 		m.Shutdown = d.OrderedBy == "policy" && d.Reason == shutdownReason(d.From) && d.From != d.To
+		m.Requested, m.Reverts = d.OrderedBy != "policy" && d.OrderedBy != "", state.RevertedMove(d.Reason)
 		if m.Reason != incident.SiteLost {
 			m.Epoch = uint64(o.Epoch)
 		}
@@ -61,6 +62,8 @@ func reasonOf(d *state.Decision) incident.Reason {
 	switch {
 	case d.Kind == "site-failover", (d.Kind == "site-switchover" || d.Kind == "site-failback") && d.Values["possible_loss_ms"] != "":
 		return incident.SiteLost
+	case d.Kind == "switchover" && state.RevertedMove(d.Reason) != "":
+		return incident.RolledBack
 	case !unplanned(d):
 		return incident.Planned
 	case d.Kind == "switchover":

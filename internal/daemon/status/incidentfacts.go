@@ -36,10 +36,12 @@ func operationsAfter(log *state.State, event uint64, now time.Time) (out []incid
 		switch family, _, _ := strings.Cut(e.Kind, "-"); {
 		case e.Kind == "spec":
 			describeSpecChange(&op, log, e.Object)
+		case e.Kind == "site-lost": // the takeover itself was earlier
+			op.Services, op.Text = []string{e.Object}, "This site learned that "+e.Text
 		case e.Kind == "drained" || e.Kind == "undrained":
 			op.Member, op.Disruptive = e.Object, e.Kind == "drained"
 		case slices.Contains([]string{"member-added", "member-removed", "recovered"}, e.Kind):
-		case slices.Contains([]string{"move-requested", "rewind-requested", "avoid", "check-pause", "check-resume", "site-leaving", "site-taken", "site-lost"}, e.Kind),
+		case slices.Contains([]string{"move-requested", "rewind-requested", "avoid", "check-pause", "check-resume", "site-leaving", "site-taken"}, e.Kind),
 			family == "service" && e.Kind != "service-hold", family == "volume":
 			op.Services = []string{e.Object}
 		default:
@@ -50,7 +52,7 @@ func operationsAfter(log *state.State, event uint64, now time.Time) (out []incid
 	return out
 }
 
-// describeSpecChange finds the existing services that a spec version changed.
+// describeSpecChange finds the services that a spec version changed, or else those that it added.
 func describeSpecChange(op *incident.Operation, log *state.State, version string) {
 	versions := append(slices.Clone(log.Specs), log.Spec)
 	i := slices.IndexFunc(versions, func(v state.SpecVersion) bool { return fmt.Sprint(v.N) == version })
@@ -66,13 +68,19 @@ func describeSpecChange(op *incident.Operation, log *state.State, version string
 		return
 	}
 	revertible := len(before.Services) == len(after.Services)
+	var added []string
 	for j := range after.Services {
 		is := &after.Services[j]
 		was := before.Service(is.Name)
 		revertible = revertible && was != nil && len(was.Volumes) == len(is.Volumes)
-		if was != nil && !reflect.DeepEqual(was, is) {
+		if was == nil {
+			added = append(added, is.Name)
+		} else if !reflect.DeepEqual(was, is) {
 			op.Services, op.Disruptive = append(op.Services, is.Name), true
 		}
+	}
+	if !op.Disruptive {
+		op.Services = added
 	}
 	op.Text = versions[i].Who + " applied spec version " + version
 	if revertible {

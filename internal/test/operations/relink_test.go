@@ -34,7 +34,7 @@ func TestTheStatusSaysHowToLinkTheSitesAfterRecover(t *testing.T) {
 		bubble.Do(e.x, api.OpSiteRemove, api.SiteRequest{Site: "paris"})
 		bubble.Do(e.x, api.OpSiteJoin, api.SiteRequest{Token: bubble.Do(e.a, api.OpSiteInvite, api.SiteRequest{Site: "lyon"}).Token})
 		e.awaitRunning("db", "a")
-		await(e, e.a, api.OpExplain, "db", "decision.lost~recovered or restored")
+		await(e, e.a, api.OpExplain, "db", "decision.lost~recovered or restored", "!decision.sentence~in sync")
 	})
 }
 
@@ -49,6 +49,6 @@ func TestTheLossAfterARestoreIsUnknown(t *testing.T) {
 		e.Must(os.MkdirAll(a.Path("$DIR/db"), 0o700))
 		bubble.Do(a, api.OpVolume, api.VolumeRequest{Action: api.VolumeAdopt, Service: "db", Volume: "data", Dir: a.Path("$DIR/db")})
 		bubble.Do(a, api.OpService, api.ServiceRequest{Service: "db", Action: api.ActionStart})
-		await(e, a, api.OpExplain, "db", "decision.lost~recovered or restored")
+		await(e, a, api.OpExplain, "db", "decision.lost~recovered or restored", "!decision.sentence~in sync")
 	})
 }

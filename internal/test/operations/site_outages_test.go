@@ -78,7 +78,8 @@ func TestASiteThatLostItsServiceWhileItWasOffRecordsThat(t *testing.T) {
 		killLyon(e)
 		expect(e, e.a, api.OpSiteFailover, lyonIsOff)
 		e.x.Start()
-		await(e, e.x, api.OpIncidents, api.IncidentQuery{Full: true}, "title~All nodes", "timeline.text~taken over by site paris", "!down=1")
+		await(e, e.x, api.OpIncidents, api.IncidentQuery{Full: true}, "title~All nodes", "timeline.text~learned that db was taken over by site paris", "!down=1",
+			"timeline.text~Site paris reported", "!services.note~not reported")
 	})
 }
 
