@@ -27,6 +27,9 @@ var (
 		Clears:  "When the node is reachable again"})
 	// NodeNotReplaceable applies while member replace would be refused.
 	NodeNotReplaceable = variant(NodeSilent, NodeSilent.Text, checkMember)
+	NodeShutDown       = variant(NodeSilent,
+		"node {object} is unreachable because its daemon was shut down",
+		"start hanode on {object}; if the shutdown was not planned, check the daemon's log there")
 	DrainedNodeOffline = variant(NodeSilent,
 		"node {object} is drained and offline",
 		"after the maintenance, start {object} and run hanode member undrain {object}")

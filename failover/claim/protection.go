@@ -65,10 +65,19 @@ func Stopped(inLog Fact) Protection { return judge(0, inLog) }
 type Cluster struct {
 	SpareVote Fact
 	Admitted  Fact // this node has the cluster's current state
+
+	// SmallStandby is true of a site with fewer than three voters, all reachable, whose services all run at another site.
+	// The failure of one of its members stops nothing.
+	SmallStandby bool
 }
 
 // Protection accepts only current facts.
-func (e Cluster) Protection() Protection { return judge(0, e.SpareVote, e.Admitted) }
+func (e Cluster) Protection() Protection {
+	if e.SmallStandby {
+		return judge(0, e.Admitted)
+	}
+	return judge(0, e.SpareVote, e.Admitted)
+}
 
 // And is the protection of a whole that consists of two parts. A known fault outranks a doubt.
 func (p Protection) And(other Protection) Protection {

@@ -320,6 +320,9 @@ func (c *Core) grant(v *service, m *move) {
 		dec.Reason = r.Reason
 		if f := c.facts(v).Follows; f != nil && dec.From != dec.To {
 			dec.Reason = f.Reason
+			if c.applyThatJoined(s, c.st.ServiceByName(f.Service)) != nil {
+				dec.Sentence = fmt.Sprintf("%s took over from %s after a spec change, because %s requires %s", dec.To, dec.From, s.Name, f.Service)
+			}
 		}
 	}
 	if move := state.RevertedMove(dec.Reason); move != "" && dec.Kind == "switchover" {

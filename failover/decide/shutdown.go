@@ -52,6 +52,9 @@ func (c *Core) leaving(n cluster.MemberNo) bool {
 	return c.peers[n].beat != nil && c.peers[n].beat.Leaving
 }
 
+// StoppedRun returns the last run of another member that announced its shutdown, or 0. No decision depends on it.
+func (c *Core) StoppedRun(n cluster.MemberNo) cluster.Incarnation { return c.peers[n].left }
+
 // reachable returns the members that this one has seen within the given time, and those of them that are not shutting down.
 func (c *Core) reachable(within time.Duration) (all, staying cluster.MemberSet) {
 	for i := range c.st.Members {

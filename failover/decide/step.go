@@ -12,10 +12,11 @@ import (
 // peer is what is known of another member from its beats.
 type peer struct {
 	inc   cluster.Incarnation
-	met   cluster.Instant // when it was made a member, if that was since this member started
-	heard cluster.Instant // 0: never since this member started
-	since cluster.Instant // since when it has been heard without a break; 0: it is silent
-	run   cluster.Instant // when its present run was first heard
+	left  cluster.Incarnation // the last run that announced its shutdown
+	met   cluster.Instant     // when it was made a member, if that was since this member started
+	heard cluster.Instant     // 0: never since this member started
+	since cluster.Instant     // since when it has been heard without a break; 0: it is silent
+	run   cluster.Instant     // when its present run was first heard
 	beat  *Beat
 	at    cluster.Instant // when that beat came
 	said  map[cluster.ServiceNo]Report
@@ -273,6 +274,9 @@ func (c *Core) onBeat(from cluster.MemberNo, b *Beat) {
 	}
 	p.hear(b)
 	p.inc, p.beat, p.at = b.Inc, b, c.now
+	if b.Leaving {
+		p.left = b.Inc
+	}
 	for _, r := range b.Reports {
 		v := c.find(r.Service)
 		if v != nil && v.holder.Saw(r.Epoch) {

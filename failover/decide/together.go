@@ -110,6 +110,9 @@ func (c *Core) followedMove(s *state.Service, f *plan.Service) *plan.PlannedMove
 		return nil
 	}
 	for _, name := range f.Spec.Requires {
+		if d := c.applyThatJoined(s, c.st.ServiceByName(name)); d != nil {
+			return &plan.PlannedMove{Service: name, Kind: "switchover", By: d.OrderedBy, Reason: d.Reason}
+		}
 		if d := c.plannedDeparture(name, c.st.MemberName(s.Lock.Holder.Node), s.LastMove); d != nil {
 			return &plan.PlannedMove{Service: name, Kind: d.Kind, By: d.OrderedBy, Reason: d.Reason}
 		}
@@ -130,6 +133,24 @@ func (c *Core) plannedDeparture(service, node string, after uint64) *state.Decis
 		case d.Kind == "switchover" && d.OrderedBy == "policy" && len(c.st.Compiled().Service(service).Processes) == 0:
 			return nil // an address that follows a failure is recorded as a switchover too
 		case d.From == node:
+			return d
+		}
+	}
+	return nil
+}
+
+// applyThatJoined returns an operator's recent spec change if a service and one that it requires have been on different
+// nodes since before that change. Otherwise it returns nil.
+func (c *Core) applyThatJoined(s, required *state.Service) *state.Decision {
+	if required == nil || required.Lock.Holder.Node == 0 || required.Lock.Holder.Node == s.Lock.Holder.Node {
+		return nil
+	}
+	within := Patience(c.st.Compiled().Service(s.Name), false)
+	for i := range slices.Backward(c.st.Decisions) {
+		switch d := &c.st.Decisions[i]; {
+		case d.ID <= max(s.LastMove, required.LastMove) || c.wall-d.At > within.Milliseconds():
+			return nil
+		case d.Kind == "apply" && d.OrderedBy != "policy":
 			return d
 		}
 	}

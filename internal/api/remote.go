@@ -42,7 +42,8 @@ type RemoteReplica struct {
 	LagMs Millis `json:"lag_ms"` // an upper bound of the replication lag; -1: unknown
 	Text  string `json:"text"`
 
-	MayServe bool `json:"may_serve,omitempty"` // that site is unreachable, and may have taken over the service
+	MayServe bool   `json:"may_serve,omitempty"` // that site is unreachable, and may have taken over the service
+	NotReady string `json:"-"`                   // see SiteCopy
 }
 
 // ProtectionWithinSite is the protection against the loss of one node. It ignores the second site.
@@ -53,6 +54,17 @@ func (s *Service) ReasonsWithinSite() []string {
 	return slices.DeleteFunc(slices.Clone(s.ProtectionReasons), func(r string) bool { return r == ReasonSiteManual || s.Remote != nil && r == s.Remote.State })
 }
 
+// HasTooFewVoters reports whether the cluster is too small to fail over. That does not matter while all of its services
+// run at another site.
+func (s *Status) HasTooFewVoters() bool {
+	return s.Cluster.Votes.Total > 0 && s.Cluster.Votes.Total < 3 && !s.IsStandbySite()
+}
+
+// IsStandbySite reports whether the cluster has services, and another site owns all of them.
+func (s *Status) IsStandbySite() bool {
+	return len(s.Services) > 0 && !slices.ContainsFunc(s.Services, func(v Service) bool { return v.State != StateAway })
+}
+
 // Serving is what a node of the site that holds a service reports about it.
 type Serving struct {
 	Node       string       `json:"node"` // that reports
@@ -61,6 +73,9 @@ type Serving struct {
 	Protection string       `json:"protection"` // within that site
 	Reasons    List[string] `json:"reasons"`
 	Note       string       `json:"note"`
+
+	Listens    List[string] `json:"listens,omitempty"` // as in Service; only from the active node
+	ListensUDP List[string] `json:"listens_udp,omitempty"`
 
 	Unblock *Remedy `json:"unblock,omitempty"` // it is down, and this lets its site fail over normally
 	Recover *Remedy `json:"recover,omitempty"` // it is down without quorum, and this node would accept recover

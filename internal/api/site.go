@@ -159,9 +159,10 @@ type SiteCopy struct {
 	MaxLagMs  Millis          `json:"max_lag_ms"`
 	Paths     List[string]    `json:"paths"` // on the node that has it
 	Position  Position        `json:"position"`
-	WriteRate int64           `json:"write_rate"` // bytes a second that the service writes
-	LineRate  int64           `json:"line_rate"`  // bytes a second that reach this copy
-	Unable    string          `json:"unable"`     // why its node could not take the service; "": it could
+	WriteRate int64           `json:"write_rate"`          // bytes a second that the service writes
+	LineRate  int64           `json:"line_rate"`           // bytes a second that reach this copy
+	Unable    string          `json:"unable"`              // why its node could not take the service; "": it could
+	NotReady  string          `json:"not_ready,omitempty"` // what its node is missing for a start, such as a program or a free port
 	SetAside  List[SiteAside] `json:"set_aside,omitempty"`
 	Why       string          `json:"why"`
 

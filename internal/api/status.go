@@ -134,6 +134,9 @@ type Member struct {
 	Advertise     string         `json:"advertise"`
 	ReachedAt     string         `json:"reached_at,omitempty"` // the public address of Advertise behind NAT
 
+	ShutDown   bool   `json:"shut_down,omitempty"` // it is unreachable, and had announced a graceful shutdown
+	StoppedRun uint64 `json:"-"`                   // the last run of its daemon that announced one
+
 	Reaches map[string]List[Link] `json:"reaches,omitempty"` // of another node: its links to each member, as it sees them
 }
 

@@ -118,7 +118,7 @@ func headNotes(w io.Writer, s *api.Status, o Options) {
 	if cl.Quorum && cl.NotAdmitted != "" {
 		wrap(w, o, "", notAdmitted(s)+" This status may be out of date.")
 	}
-	if cl.Quorum && !stale && cl.Votes.Total > 0 && cl.Votes.Total < 3 {
+	if cl.Quorum && !stale && s.HasTooFewVoters() {
 		wrap(w, o, "", "Losing the voter "+voters(s.Members)+" stops all services until "+thirdVote(s.Members))
 	}
 }

@@ -95,7 +95,7 @@ func (t *Tracker) Assign(alarms []Alarm, acks []Ack, now time.Time) {
 	}
 	t.attached = attached
 	for _, r := range t.records {
-		if len(r.alarms) > 0 && !r.AtStart && !r.Confirmed {
+		if len(r.alarms) > 0 && !r.AtStart && !r.mayBeRestart() && !r.Confirmed {
 			t.confirm(r, now)
 		}
 		t.escalate(r, now)
@@ -107,6 +107,11 @@ func (t *Tracker) Assign(alarms []Alarm, acks []Ack, now time.Time) {
 			r.note(k.At, "Acknowledged by "+k.Who+".")
 		}
 	}
+}
+
+// mayBeRestart reports whether a member was shut down gracefully, has interrupted no service, and has no alarm of its own yet.
+func (r *record) mayBeRestart() bool {
+	return r.ShutDown && len(r.Services) == 0 && !slices.ContainsFunc(r.alarms, func(a Alarm) bool { return a.namesCause() || a.urgent() })
 }
 
 // incidentOf returns nil for an alarm that no known incident explains.

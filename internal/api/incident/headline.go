@@ -169,9 +169,9 @@ func (r *reading) lostNodes() *api.Headline {
 		targets = addOnce(targets, m.To)
 		return true
 	})
+	title, action := absence(r.Status, lost)
 	h := &api.Headline{Level: api.LevelWarn, Cause: api.CauseNode, Object: lost[0], Incident: r.activeIncident(api.CauseNode, lost[0]),
-		Title:  list(lost, "and") + agree(lost, " is", " are") + " unreachable.",
-		Detail: sentences(failedOver(moved, targets), r.withoutFailover()), Action: checkMembers(lost)}
+		Title: title, Detail: sentences(failedOver(moved, targets), r.withoutFailover()), Action: action}
 	if pinned := r.named(func(v *api.Service) bool { return mayServeAlone(r.Status, v) }); len(pinned) > 0 {
 		h.Level, h.Detail = api.LevelCrit, sentences(services(pinned)+" may still be running there, and cannot fail over.", h.Detail)
 	}
@@ -293,8 +293,9 @@ func (r *reading) lostWitnesses() *api.Headline {
 	if len(lost) == 0 {
 		return nil
 	}
+	title, action := absence(r.Status, lost)
 	h := &api.Headline{Level: api.LevelWarn, Cause: api.CauseWitness, Object: lost[0], Incident: r.activeIncident(api.CauseWitness, lost[0]),
-		Title: agree(lost, "Witness ", "Witnesses ") + list(lost, "and") + agree(lost, " is", " are") + " unreachable.", Action: checkMembers(lost)}
+		Title: agree(lost, "Witness ", "Witnesses ") + title, Action: action}
 	if r.Cluster.Votes.Heard <= r.Cluster.Votes.Needed {
 		h.Level, h.Detail = api.LevelCrit, "Automatic failover is suspended until it returns."
 	}
@@ -387,7 +388,7 @@ func (r *reading) news() (h *api.Headline) {
 	}
 	var last *api.LastMove
 	planned := func(m *api.LastMove) bool {
-		return m != nil && slices.Contains([]string{"switchover", "failback", "drain"}, m.Kind) && r.At.Sub(m.At.Time) < newsFor
+		return m != nil && !api.IsRollback(m.Reason) && slices.Contains([]string{"switchover", "failback", "drain"}, m.Kind) && r.At.Sub(m.At.Time) < newsFor
 	}
 	for i := range r.Services {
 		if m := r.Services[i].LastMove; planned(m) && m.At.After(newest) {
@@ -479,6 +480,8 @@ var reasonTitles = map[string]string{
 	api.ReasonStartFailed:       "A start failed on the standby of %s.",
 	api.ReasonCheckPaused:       "A check of the standby of %s is paused.",
 	api.ReasonSiteSilent:        "The other site has not reported on %s.",
+	api.ReasonSiteDegraded:      "A node failure at the other site could stop %s.",
+	api.ReasonSiteManual:        "Automatic site failover is not possible for %s.",
 	api.ReasonRemoteResync:      "The remote replica of %s is not in sync.",
 	api.ReasonRemoteUnable:      "The other site cannot take over %s.",
 	api.ReasonRemoteBehind:      "The remote replica of %s is behind.",
@@ -498,15 +501,15 @@ func (r *reading) degradedByMaintenance(v *api.Service) bool {
 func (r *reading) degraded() *api.Headline {
 	exposed := r.named(func(v *api.Service) bool { return v.Protection != api.Protected })
 	all := slices.DeleteFunc(slices.Clone(exposed), func(name string) bool { return r.degradedByMaintenance(r.Service(name)) })
-	switch votes := r.Cluster.Votes.Total; {
+	switch {
 	case len(all) == 0 && len(exposed) > 0:
 		return r.maintenance()
-	case votes > 0 && votes < 3 && len(r.named(remoteFault)) == 0:
+	case r.HasTooFewVoters() && len(r.named(remoteFault)) == 0:
 		return &api.Headline{Level: api.LevelWarn, Cause: api.CauseDegraded, Object: r.Cluster.Name, Title: "The cluster has too few voters to fail over."}
 	case len(all) == 0:
 		return nil
 	}
-	if votes := r.Cluster.Votes.Total; votes > 0 && votes < 3 { // the other site is the only protection that these services have
+	if r.HasTooFewVoters() { // the other site is the only protection that these services have
 		first := r.Service(r.named(remoteFault)[0])
 		return &api.Headline{Level: api.LevelWarn, Cause: api.CauseDegraded, Object: first.Name, Action: "Run hanode site status.", Detail: first.Remote.Text,
 			Title: strings.Replace(reasonTitles[first.Remote.State], "%s", services(r.withReason(first.Remote.State)), 1)}

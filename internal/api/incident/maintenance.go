@@ -16,6 +16,14 @@ func inMaintenance(s *api.Status, m *api.Member) bool {
 	return isDrained(m) && !hasServices(s, m.Name)
 }
 
+// absence says why some members are unreachable, and what to do about it.
+func absence(s *api.Status, names []string) (title, action string) {
+	if slices.ContainsFunc(names, func(name string) bool { return !s.Member(name).ShutDown }) {
+		return list(names, "and") + agree(names, " is", " are") + " unreachable.", checkMembers(names)
+	}
+	return list(names, "and") + agree(names, " was", " were") + " shut down.", startMembers(names)
+}
+
 func hasServices(s *api.Status, node string) bool {
 	return slices.ContainsFunc(s.Services, func(v api.Service) bool { return v.State != api.StateStopped && lastActive(s, &v) == node })
 }

@@ -51,6 +51,7 @@ type evidence struct {
 	AtStart     bool `json:",omitempty"` // it was there from the start of the daemon or the service, which may be all that it is
 	Observed    bool `json:",omitempty"` // the cause was in a status, and not only inferred from a failover
 	Restarted   bool `json:",omitempty"` // the member's daemon was restarted
+	ShutDown    bool `json:",omitempty"` // the member had announced a graceful shutdown
 	Removed     bool `json:",omitempty"` // the member did not return, but was removed from the cluster
 	Overloaded  bool `json:",omitempty"` // the node handed over its services because it was too slow
 	Slow        bool `json:",omitempty"` // its services took too long to start or move, but were not seen to fail
@@ -238,6 +239,8 @@ func (r *record) presentTitle() string {
 		return strings.Replace(r.Object, "/", " and ", 1) + " cannot reach each other."
 	}
 	switch {
+	case r.ShutDown:
+		return r.subject() + " was shut down."
 	case r.Overloaded && !r.Observed:
 		return r.subject() + " was overloaded."
 	case r.Restarted && !r.Observed:
@@ -272,6 +275,8 @@ func (r *record) title() string {
 		return strings.Replace(r.Object, "/", " and ", 1) + " could not reach each other" + lasted
 	case r.Removed:
 		return r.subject() + " was unreachable and has been removed from the cluster."
+	case r.ShutDown:
+		return r.subject() + " was shut down and has rejoined the cluster."
 	case r.Restarted:
 		return r.subject() + " restarted and has rejoined the cluster."
 	case !r.Observed:
@@ -488,7 +493,9 @@ func (r *record) actions() (out []string) {
 		out = append(out, checkSite(r.Object))
 	case r.Cause == api.CauseSite:
 		out = append(out, "Check the replicas with hanode site status.")
-	case r.Removed:
+	case r.Removed, r.ShutDown && !persists:
+	case r.ShutDown:
+		out = append(out, startMembers([]string{r.Object}))
 	case persists:
 		out = append(out, checkMembers([]string{r.Object}))
 		if r.replaceable {

@@ -242,7 +242,9 @@ func (t *Tracker) observeCauses(s *api.Status) {
 			continue
 		}
 		if isUnreachable(m) && m.Version != "" { // without a version, it has never started
-			see(memberCause(m), m.Name, now.Add(-max(0, m.HeardMs.D())), m.HeardMs < 0)
+			if r := see(memberCause(m), m.Name, now.Add(-max(0, m.HeardMs.D())), m.HeardMs < 0); r != nil {
+				r.ShutDown = m.ShutDown
+			}
 		}
 	}
 	for _, site := range s.Cluster.UnreachableSites {
@@ -289,7 +291,11 @@ func (t *Tracker) observeRestarts(s *api.Status, runs map[string]uint64) {
 			t.interrupted = nil
 		}
 		r := t.recent(memberCause(m), m.Name, now, sameFault)
-		if r == nil && inMaintenance(s, m) {
+		graceful := m.StoppedRun >= before
+		if r != nil && !r.active() && r.ShutDown != graceful { // that was another restart
+			r = nil
+		}
+		if r == nil && (graceful || inMaintenance(s, m)) {
 			continue
 		}
 		if q := t.recent(api.CauseQuorum, t.self, now, sameFault); r == nil && q != nil {
@@ -471,7 +477,7 @@ func (t *Tracker) advance(now time.Time) {
 		}
 		age := cmp.Or(r.Cleared, now).Sub(r.Began)
 		interrupted := r.Cause == api.CauseService || slices.ContainsFunc(r.Services, func(o *outage) bool { return o.Decision != "" })
-		if !r.Confirmed && (age >= startGrace || !r.AtStart && (age >= blip || r.Restarted || interrupted)) {
+		if !r.Confirmed && (age >= startGrace || !r.AtStart && !r.mayBeRestart() && (age >= blip || r.Restarted || interrupted)) {
 			t.confirm(r, now)
 		}
 		if r.Cleared.IsZero() && r.Cause != api.CauseService || slices.ContainsFunc(r.Services, (*outage).isOpen) {

@@ -93,6 +93,10 @@ func checkMembers(names []string) string {
 	return "Check power and network on " + list(names, "and") + ". If " + agree(names, "it is", "they are") + " up, check the daemon's log and state disk there."
 }
 
+func startMembers(names []string) string {
+	return "Start hanode on " + list(names, "and") + ". If the shutdown was not planned, check the daemon's log there."
+}
+
 func checkSite(name string) string {
 	return "Check site " + name + " and the WAN link, and run hanode site status."
 }

@@ -59,11 +59,36 @@ func (c *Change) newSpecChange(st *state.State) *specChange {
 	return s
 }
 
-// affects reports whether the change starts or restarts a service, checks it differently, or takes its active node away.
+// affects reports whether the change starts or restarts a service, checks it differently, or may take its active node away.
 func (s *specChange) affects(name, active string) bool {
 	old, next := s.old.Service(name), s.next.Service(name)
-	return next != nil && (old == nil || s.restarts(name) || old.Healthy != next.Healthy ||
+	return next != nil && (old == nil || s.restarts(name) || old.Healthy != next.Healthy || len(s.newlyRequired(name)) > 0 ||
 		!reflect.DeepEqual(old.Checks, next.Checks) || slices.Contains(old.Nodes, active) && !slices.Contains(next.Nodes, active))
+}
+
+// newlyRequired returns the services whose node a service has to share only with the new spec.
+func (s *specChange) newlyRequired(name string) []string {
+	before := allRequired(s.old, name)
+	return slices.DeleteFunc(allRequired(s.next, name), func(r string) bool { return slices.Contains(before, r) })
+}
+
+// allRequired returns the services that a service requires, directly or through others.
+func allRequired(sp *cluster.Spec, name string) []string {
+	all := []string{name}
+	for i := 0; i < len(all); i++ {
+		if sv := sp.Service(all[i]); sv != nil {
+			all = append(all, slices.DeleteFunc(slices.Clone(sv.Requires), func(r string) bool { return slices.Contains(all, r) })...)
+		}
+	}
+	return all[1:]
+}
+
+// hasYetToJoin reports whether a service is about to leave its node for a newly required service.
+func (c *Change) hasYetToJoin(name, active string) bool {
+	return !c.m.isPinned(name) && slices.ContainsFunc(c.spec.newlyRequired(name), func(required string) bool {
+		t := c.m.env.Snapshot().Tenant(required)
+		return t.Holder != nil && !t.Stopped && !t.Everywhere && t.Name() != active
+	})
 }
 
 func (s *specChange) restarts(name string) bool {
@@ -201,7 +226,7 @@ func (c *Change) askNodes(ctx context.Context, st *api.Status, services []string
 		was := c.Before[name]
 		switch checks, trial := c.spec.standbyChecks(spec); {
 		case verdict.State != api.StateActive || holder.Everywhere:
-		case !slices.Contains(spec.Nodes, verdict.Active) && age < effectWithin:
+		case age < effectWithin && (!slices.Contains(spec.Nodes, verdict.Active) || c.hasYetToJoin(name, verdict.Active)):
 			verdict.State, verdict.Note = api.StateMoving, "it has not left this node yet"
 		case len(checks) > 0 && verdict.Active == was.Active && slices.Contains(spec.Nodes, was.Standby):
 			if why := unpassed(reportOf(was.Standby), name, checks, age > trial); why != "" {

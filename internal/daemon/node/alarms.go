@@ -207,6 +207,8 @@ func (n *Node) watchMembers() {
 	look := n.look()
 	for _, name := range nodes {
 		switch m := c.State().MemberByName(name); {
+		case !m.Drained && c.ShutDown(m.No):
+			look.raise(alarm.NodeShutDown, name)
 		case !quorum || admit.Removal(c, "replacement", name, false) != nil:
 			look.raise(alarm.NodeNotReplaceable, name)
 		case m.Drained:

@@ -60,6 +60,8 @@ func (n *Node) watchServices(ctx context.Context, st *api.Status) {
 		} else if why := s.WhyStandbyFailed(); why != "" {
 			remedy := fmt.Sprintf("check hanode service logs %s, and fix the cause on %s. hanode restarts the standby automatically while the service is active", sv.Name, self)
 			look.raise(alarm.NotReady.Do(remedy), sv.Name, self, "its hot standby has failed: "+why)
+		} else if r := sv.Remote; sv.Active == self && r != nil && r.State == api.ReasonRemoteUnable && r.NotReady != "" {
+			look.raise(alarm.NotReady, sv.Name, r.Node+" at "+r.Site, r.NotReady)
 		}
 	}
 	look.clearOthers(alarm.Down, alarm.Unreachable, alarm.NotReady, alarm.FenceUnverified)

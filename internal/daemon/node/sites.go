@@ -118,6 +118,9 @@ func (n *Node) raiseSiteAlarms(shared []state.Service, before map[string]time.Ti
 		case !silent && away && (there == nil || !there.Held) && lasts("lost/"+s.Name):
 			look.raise(alarm.SiteUnowned, s.Name, "neither this site nor "+other+" is allowed to run it")
 		}
+		if both := n.operator.Reporter.Surveyed(s.Name); t.NotAutomatic == "" && !away && both.ArbiterUnreachable() {
+			t.NotAutomatic = both.NotAutomatic
+		}
 		if t.NotAutomatic != "" && lasts("manual/"+s.Name) {
 			look.raise(alarm.SiteManual, s.Name, t.NotAutomatic)
 		}

@@ -58,7 +58,7 @@ type quorum struct {
 type peer struct {
 	alive, older bool
 	age          time.Duration
-	run          cluster.Incarnation
+	run, stopped cluster.Incarnation
 }
 
 // Take returns a snapshot of a core. st is the result of CopyState for the core's current state.
@@ -70,7 +70,7 @@ func Take(c *decide.Core, st *state.State, now cluster.Instant, wall time.Time) 
 	s.peers = make([]peer, len(st.Members)+1)
 	for i := range s.peers {
 		n := cluster.MemberNo(i)
-		s.peers[i] = peer{alive: c.Alive(n), older: c.Older(n), age: c.Age(n), run: c.RunOf(n)}
+		s.peers[i] = peer{alive: c.Alive(n), older: c.Older(n), age: c.Age(n), run: c.RunOf(n), stopped: c.StoppedRun(n)}
 	}
 	return s
 }
@@ -112,6 +112,14 @@ func (s *Snapshot) Age(n cluster.MemberNo) time.Duration { return s.peer(n).age 
 
 // RunOf returns the incarnation in a member's latest heartbeat, or 0.
 func (s *Snapshot) RunOf(n cluster.MemberNo) cluster.Incarnation { return s.peer(n).run }
+
+// StoppedRun returns the last run of another member that announced its shutdown, or 0.
+func (s *Snapshot) StoppedRun(n cluster.MemberNo) cluster.Incarnation { return s.peer(n).stopped }
+
+// ShutDown reports whether the latest run of another member has announced its shutdown.
+func (s *Snapshot) ShutDown(n cluster.MemberNo) bool {
+	return s.RunOf(n) != 0 && s.RunOf(n) == s.StoppedRun(n)
+}
 
 // Older reports whether a member runs a version that supports fewer services.
 func (s *Snapshot) Older(n cluster.MemberNo) bool { return s.peer(n).older }

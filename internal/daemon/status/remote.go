@@ -167,7 +167,7 @@ func (e *bothSites) judgeRemote() *api.RemoteReplica {
 }
 
 func (e *bothSites) judgeReplica(k *api.SiteCopy) *api.RemoteReplica {
-	r := &api.RemoteReplica{Site: k.Site, Node: k.Node, LagMs: k.AgeMs}
+	r := &api.RemoteReplica{Site: k.Site, Node: k.Node, LagMs: k.AgeMs, NotReady: k.NotReady}
 	if k.AgeMs >= 0 {
 		r.LagMs += api.Ms(e.age)
 	}
@@ -247,6 +247,10 @@ func (b *Reporter) ServingHere() map[string]*api.Serving {
 		siteOfService(c.State(), s, &v)
 		out := &api.Serving{Node: b.Self, Quorum: quorum, State: v.State, Protection: v.Protection, Reasons: v.ProtectionReasons, Note: v.Note}
 		all[s.Name] = out
+		if running := b.Local.Service(s.Name); running != nil && v.Active == b.Self {
+			r := running.Report(b.Self)
+			out.Listens, out.ListensUDP = r.Listens, r.ListensUDP
+		}
 		if v.Protection != api.Down {
 			continue
 		}

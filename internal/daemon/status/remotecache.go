@@ -103,6 +103,18 @@ func (c *surveyCache) current(now time.Time) (*api.SiteStatus, time.Duration) {
 	return c.last.result, age
 }
 
+// Surveyed returns a service as the last survey found it. The result is empty if no survey is current.
+func (b *Reporter) Surveyed(service string) api.SiteService {
+	if st, _ := b.surveys.current(time.Now()); st != nil {
+		for i := range st.Services {
+			if st.Services[i].Name == service {
+				return st.Services[i]
+			}
+		}
+	}
+	return api.SiteService{}
+}
+
 // WatchSites returns the state of both sites for alarms, and surveys them when that is due. While a
 // service is down every call does so, so that a short outage does not look like a long one.
 // The result must not be changed; nil: there is none.

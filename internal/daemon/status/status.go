@@ -77,8 +77,7 @@ func (in *inputs) addCluster(out *api.Status) {
 	s := c.State()
 	view := c.View()
 	t := s.Timing()
-	protection := claim.Cluster{SpareVote: claim.Current(hasSpareVote(c, view, c.Self())), Admitted: claim.Current(c.Joined())}.Protection()
-	out.Cluster = api.Cluster{Name: s.Name, ID: s.ClusterID, Protection: protection.String(), Profile: t.Profile, LeaseMs: api.Ms(t.TTL), SpecVersion: s.Spec.N, FeatureLevel: s.FeatureLevel}
+	out.Cluster = api.Cluster{Name: s.Name, ID: s.ClusterID, Profile: t.Profile, LeaseMs: api.Ms(t.TTL), SpecVersion: s.Spec.N, FeatureLevel: s.FeatureLevel}
 	if n := c.Leader(); n != 0 {
 		out.Cluster.Leader = s.MemberName(n)
 	}
@@ -107,6 +106,8 @@ func (in *inputs) addCluster(out *api.Status) {
 		addInSync(s, &s.Services[i], &sv)
 		out.Services = append(out.Services, sv)
 	}
+	out.Cluster.Protection = claim.Cluster{SpareVote: claim.Current(hasSpareVote(c, view, c.Self())), Admitted: claim.Current(c.Joined()),
+		SmallStandby: ok && total < state.MinVoters && out.IsStandbySite()}.Protection().String()
 }
 
 // Awaiting says whom a group without a quorum waits for, and how many.
@@ -148,6 +149,7 @@ func MemberStatus(c *snapshot.Snapshot, m *state.Member) api.Member {
 	case age >= c.State().Timing().Kick:
 		out.State = api.MemberSilent
 	}
+	out.ShutDown, out.StoppedRun = out.State == api.MemberSilent && c.ShutDown(m.No), uint64(c.StoppedRun(m.No))
 	if out.State == api.MemberUp {
 		switch {
 		case m.Drained && HoldsAny(c, m.No):

@@ -113,6 +113,9 @@ func (b *Handlers) siteLinks(guests []state.Guest) (links []api.SiteLink) {
 func (b *Handlers) ownCopy(ctx context.Context, s *snapshot.Shared, own string) api.SiteCopy {
 	out := survey.CopyOn(s, own, b.Self)
 	run := b.Local.Service(s.Name)
+	if run != nil && s.Barred == "" {
+		out.NotReady = run.WhyUnready()
+	}
 	if run != nil && out.NoVolumes {
 		out.State, out.AgeMs, out.Unable = "follows", 0, cmp.Or(s.Barred, run.WhyUnready())
 		return out
