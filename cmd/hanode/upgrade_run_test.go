@@ -66,3 +66,13 @@ func TestSkipVerifyLetsAnUpgradePassOnlyAFailedVerification(t *testing.T) {
 		t.Error("the flag also ignores a lost witness")
 	}
 }
+
+func TestSkipVerifyLetsAnUpgradePassAFailedStartOrAPausedCheck(t *testing.T) {
+	for _, reason := range []string{api.ReasonStartFailed, api.ReasonCheckPaused} {
+		st := &api.Status{Cluster: api.Cluster{Quorum: true}, Services: api.List[api.Service]{
+			{Name: "web", State: api.StateActive, Protection: api.Degraded, ProtectionReasons: []string{reason}, StandbyState: "ready"}}}
+		if unready(st, false).Text == "" || unready(st, true).Text != "" {
+			t.Errorf("%s without the flag: %+v; with it: %+v", reason, unready(st, false), unready(st, true))
+		}
+	}
+}
