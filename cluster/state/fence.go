@@ -199,7 +199,7 @@ func (s *State) WhyNotRemovable(m *Member) string {
 		return ""
 	}
 	if names := s.UncleanOn(m.No); len(names) > 0 {
-		return fmt.Sprintf("%s may still use the shared resources of %s. Move or stop the service, or power %[1]s off and run hanode fence confirm %[1]s", m.Name, joinNames(names))
+		return fmt.Sprintf("%s may still use the shared resources of %s. Move or stop the service first", m.Name, joinNames(names))
 	}
 	if s.Group.AttemptOn(m.No) != nil {
 		return m.Name + " is being fenced. Try again when hanode fence status shows that this has ended"
@@ -208,8 +208,8 @@ func (s *State) WhyNotRemovable(m *Member) string {
 }
 
 // WhyUnprotected returns why a spec would withdraw required fencing from a disk or an OCF agent that a node may still use, or "" (F7). It
-// does not consult the table of agents, which may differ between versions.
-func (s *State) WhyUnprotected(next *cluster.Spec) string {
+// also returns that node. It does not consult the table of agents, which may differ between versions.
+func (s *State) WhyUnprotected(next *cluster.Spec) (why, node string) {
 	for i := range s.Services {
 		v := &s.Services[i]
 		old, now := s.compiled.Service(v.Name), next.Service(v.Name)
@@ -221,11 +221,12 @@ func (s *State) WhyUnprotected(next *cluster.Spec) string {
 			dropped = dropped || !now.RequiresFence() || !slices.ContainsFunc(now.Disks, func(e cluster.DiskSpec) bool { return e.Device == d.Device })
 		}
 		if dropped {
-			return fmt.Sprintf("%s may still use the shared resources of %s, which this spec no longer protects. Run hanode service stop %[2]s first. If %[1]s is powered off, run hanode fence confirm %[1]s",
-				s.MemberName(v.Lock.Unclean.Node), v.Name)
+			node = s.MemberName(v.Lock.Unclean.Node)
+			return fmt.Sprintf("%s may still use the shared resources of %s, which this spec no longer protects. Run hanode service stop %[2]s first",
+				node, v.Name), node
 		}
 	}
-	return ""
+	return "", ""
 }
 
 // requireFence follows the spec's key fence. A holder that was removed has ended its tenure, and never sees the new spec.

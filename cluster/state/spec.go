@@ -27,7 +27,7 @@ func (s *State) specApply(index uint64, c *Command) Outcome {
 	if len(gone) > 0 {
 		return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("the file omits existing services (%s); to delete them, list them with --remove", joinNames(gone))}
 	}
-	if why := s.WhyUnprotected(spec); why != "" {
+	if why, _ := s.WhyUnprotected(spec); why != "" {
 		return Outcome{Result: lock.Conflict, Text: why}
 	}
 	if why := s.whyGroupDivides(spec, a.Away); why != "" {

@@ -384,8 +384,8 @@ func (c *Core) addFenceReadiness(view *plan.View) {
 }
 
 func (c *Core) explainWait(view *plan.View, m *state.Member, possible bool, look *Look) {
-	confirm := "hanode fence confirm " + m.Name
-	manual := fmt.Sprintf(". The failover waits until %s is off. If you have powered it off, run %s", m.Name, confirm)
+	confirm := "confirmation that " + m.Name + " is off"
+	manual := fmt.Sprintf(". The failover waits until %s is confirmed to be off (see hanode fence status)", m.Name)
 	switch attempt := c.st.Group.AttemptOn(m.No); {
 	case m.Fencing.Failures > 0:
 		look.Verdict, look.Awaits = fmt.Sprintf("cannot power off %s: %s", m.Name, m.Fencing.Error)+manual, confirm

@@ -24,7 +24,7 @@ func (v *View) vacate(s *Service) Verdict {
 			out.Ask |= v.Group.Voters()
 		}
 	case holder != nil && s.Lock.Sticky:
-		out.Sentence += fmt.Sprintf(". %s may still be serving alone. Start that node or, if it is permanently lost, power it off and run hanode member remove %[1]s", holder.Name)
+		out.Sentence += fmt.Sprintf(". %s may still be serving alone. Start that node or, if it is permanently lost, see hanode site status", holder.Name)
 	case v.Silent(h.Node) || v.Idle(s):
 		out.Move, out.Ask = true, v.Group.Voters().Without(h.Node)
 	}

@@ -98,6 +98,12 @@ func (e *Error) describeRemedies() {
 	e.Do = cmp.Or(e.Do, "see hanode status")
 }
 
+// RefusalUntilFenced refuses a command because a node may still use shared resources.
+func RefusalUntilFenced(what, why, node string) *Error {
+	return Refusal(what, why, "see hanode fence status").
+		Offer("if "+node+" cannot be brought back, power it off, and only then", OpFenceConfirm.Command(FenceRequest{Node: node}))
+}
+
 // HowToRelink lists the commands that restore the link between two sites, of which own has lost it.
 func HowToRelink(own, other string) string {
 	return fmt.Sprintf("run %s at %s, then hanode site invite %[2]s at %s, and then the printed hanode site join command at %[2]s",

@@ -42,7 +42,7 @@ func Removal(c *snapshot.Snapshot, what, name string, drainsFirst bool) error {
 	case !drainsFirst && servesHere(c, name):
 		return stillActive(refused, st, m, up.Has(m.No))
 	case !drainsFirst && st.WhyNotRemovable(m) != "":
-		return api.Refusal(refused, st.WhyNotRemovable(m), "hanode fence status")
+		return api.RefusalUntilFenced(refused, st.WhyNotRemovable(m), name)
 	case alive == rest && !st.Group.Majority(alive):
 		return api.Refusal(refused, "the other voters have no quorum without "+name, "add another node or a witness first with hanode node add")
 	case !st.Group.Majority(alive) || alive.Len() < rest.Majority():
@@ -57,7 +57,7 @@ func stillActive(refused string, st *state.State, m *state.Member, up bool) erro
 	case up:
 		return api.Refusal(refused, why, "move or stop its services first").Offer("to move them,", api.OpDrain.Command(api.MemberRequest{Name: m.Name}))
 	case st.WhyNotRemovable(m) != "":
-		return api.Refusal(refused, why+". "+st.WhyNotRemovable(m), "hanode fence status")
+		return api.RefusalUntilFenced(refused, why+". "+st.WhyNotRemovable(m), m.Name)
 	case len(kept) > 0:
 		return api.Refusal(refused, why, fmt.Sprintf("bring %s back, because only it has the latest writes of %s", m.Name, kept[0])).
 			Offer("to continue with the older data of the excluded nodes, first",

@@ -67,6 +67,19 @@ func readInvitation(token, own string) (pki.Token, error) {
 	return t, nil
 }
 
+// LinkedError refuses a join because a link with a site of that name exists.
+type LinkedError struct {
+	Site         string
+	OtherCluster bool // the link is not with the cluster that made the token
+}
+
+func (e *LinkedError) Error() string {
+	if e.OtherCluster {
+		return "this site is linked with a different cluster named " + e.Site
+	}
+	return "this site is already linked with " + e.Site
+}
+
 // Join makes this node a guest of the cluster that a token names, and returns the name of its site.
 func (s *Sites) Join(ctx context.Context, token string) (site string, err error) {
 	t, err := readInvitation(token, s.Own())
@@ -80,7 +93,7 @@ func (s *Sites) Join(ctx context.Context, token string) (site string, err error)
 	defer s.joining.Unlock()
 	for _, v := range s.Visits() {
 		if v.ClusterID == t.ClusterID && !v.Out {
-			return "", &Refused{"this site is already linked with " + v.Site, "see hanode site status; to link the sites again, first run: hanode site remove " + v.Site}
+			return "", &LinkedError{Site: v.Site}
 		}
 	}
 	id, h, err := s.m.JoinAsGuest(ctx, t)
@@ -89,8 +102,7 @@ func (s *Sites) Join(ctx context.Context, token string) (site string, err error)
 	}
 	old := s.visitAt(h.Site)
 	if old != nil && old.id.ClusterID != t.ClusterID {
-		return "", &Refused{"this site is linked with a different cluster named " + h.Site,
-			fmt.Sprintf("if that cluster no longer exists, run hanode site remove %s here and hanode site remove %s at the other site, then create a new invitation", h.Site, s.Own())}
+		return "", &LinkedError{Site: h.Site, OtherCluster: true}
 	}
 	dir := filepath.Join(s.cfg.Dir, t.ClusterID)
 	if err := cmp.Or(s.endVisit(old), create(dir, id, h)); err != nil {

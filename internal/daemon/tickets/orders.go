@@ -244,9 +244,9 @@ func (k *Keeper) Retire(ctx context.Context, o Order) error {
 		case v.Phase != ticket.Here:
 			return v.wrongPhase()
 		case v.Mode != ticket.Manual:
-			return refuse("start the arbiter; if it is lost too, wait for site_timeout to expire, then run: hanode site claim "+v.name, "%s may still fail over automatically", v.name)
+			return refuse("start the arbiter; if it is lost too, wait for site_timeout to expire, then claim the service", "%s may still fail over automatically", v.name)
 		case !v.Allows(v.agent.Self.Node):
-			return refuse("hanode site claim "+v.name+", then run this command again", "this site cannot confirm that it owns the ticket for %s", v.name)
+			return refuse("claim the service, then run this command again", "this site cannot confirm that it owns the ticket for %s", v.name)
 		}
 		out, err := k.env.Commit(ctx, &state.Command{Who: o.Who, Reason: o.Reason, Decision: o.Decision,
 			Ticket: &state.Ticket{Service: o.Service, Command: ticket.Command{Op: ticket.Retire, Rev: v.Rev, By: v.agent.Self}}})

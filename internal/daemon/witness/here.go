@@ -176,8 +176,9 @@ func leave(ctx context.Context, o api.WitnessLeave, _ api.Progress) (*api.Outcom
 		}
 		out := &api.Outcome{Text: fmt.Sprintf("%s no longer votes in %s. The cluster has already removed it.", id.Name, id.Cluster)}
 		if !open.WasRemoved() { // it may have been removed while it was stopped
-			out.Text = fmt.Sprintf("%s no longer votes in %s. If the cluster has not removed or replaced it yet, run hanode member remove %[1]s on a node.", id.Name, id.Cluster)
-			out.Next = []string{"hanode member remove " + id.Name}
+			remove := api.OpMemberRemove.Command(api.MemberRequest{Name: id.Name}).String()
+			out.Text = fmt.Sprintf("%s no longer votes in %s. If the cluster has not removed or replaced it yet, run %s on a node.", id.Name, id.Cluster, remove)
+			out.Next = []string{remove}
 		}
 		open.Close()
 		to := d + leftMark + time.Now().UTC().Format("20060102T150405")

@@ -59,3 +59,35 @@ func TestTheRiskOfGivingUpAnUnexaminedReplicaIsUnknown(t *testing.T) {
 		expect(e, e.a, api.OpFailover, api.MoveRequest{Order: dryRun, Service: "db"}, "plan.risk.verdict=nothing", "!plan.risk.text~could not")
 	})
 }
+
+func TestARefusedJoinOffersToUnlinkOnlyIfThatIsAccepted(t *testing.T) {
+	scenario(t, steps{linked}, func(e *env) {
+		join := api.SiteRequest{Token: bubble.Do(e.a, api.OpSiteInvite, api.SiteRequest{Site: "lyon", TTLMs: hour}).Token}
+		expect(e, e.x, api.OpSiteJoin, join, refused("already linked", "hanode site remove paris")...)
+		shared(withVolume)(e)
+		expect(e, e.x, api.OpSiteJoin, join, "error.code=refused", "!error.text~site remove")
+	})
+}
+
+func TestARefusedRemovalOffersToConfirmFencing(t *testing.T) {
+	scenario(t, steps{fenced, func(e *env) { e.failOn("a", fenceAgent, "ERROR: no route") }, killB, until("alarms.code=fence-failed")}, func(e *env) {
+		_, err := bubble.Try(e.a, api.OpMemberRemove, api.MemberRequest{Name: "b"})
+		if err == nil || len(api.AsError(err).Remedies) != 1 {
+			e.Fatal(err)
+		}
+		e.Must(e.follow(e.a, &api.AsError(err).Remedies[0]))
+		e.awaitRunning("db", "a")
+	})
+}
+
+func TestARefusedSiteRemovalOffersAClaim(t *testing.T) {
+	scenario(t, steps{linked, shared(withVolume), killLyon, db(withVolume)}, func(e *env) {
+		e.Kill(e.paris...)
+		for _, m := range e.paris {
+			m.Start()
+		}
+		time.Sleep(walkSettle)
+		remove := api.SiteRequest{Order: api.Order{Discard: []string{"db"}}, Site: "lyon", GoneForGood: true}
+		expect(e, e.a, api.OpSiteRemove, remove, refused("hanode site claim db --plan")...)
+	})
+}

@@ -12,27 +12,30 @@ import (
 
 var destructiveRE = regexp.MustCompile(`hanode (force|recover|fence confirm|member (remove|replace)|site (failover|claim|remove)|volume (resync|replace|divergent discard))\b|hanode [^.;]* --(accept-loss|discard)`)
 
-// plainRemedies bounds the string literals that name a destructive command. Most are in layers that cannot import
-// internal/api, or are printed where no daemon runs. Do not add to this list.
+// A destructive command that a daemon offers as the next step must be an api.Command, so that admission can withdraw it.
+// plainRemedies counts the string literals that are exempt, for one of three reasons.
 var plainRemedies = map[string]int{
-	"cluster/raft":                    1,
-	"cluster/state":                   3,
+	// Reference text, and text that only mentions a command: help, the catalogs of alarms and checks, and import reports.
 	"failover/alarm":                  15,
-	"failover/decide":                 1,
-	"failover/plan":                   3,
 	"internal/admin/import/pacemaker": 1,
-	"internal/admin/ui":               1,
 	"internal/api":                    2,
-	"internal/daemon/member":          2,
-	"internal/daemon/operate/sites":   3,
-	"internal/daemon/site":            2,
-	"internal/daemon/tickets":         2,
+	"internal/daemon/operate/sites":   1,
 	"internal/daemon/verify":          1,
-	"internal/daemon/witness":         3,
-	"replication/journal":             3,
-	"replication/memory":              1,
-	"replication/server":              1,
-	"replication/tree":                3,
+	"internal/daemon/witness":         1,
+
+	// Errors on a machine that cannot start or join, and therefore has no cluster state to ask.
+	"cluster/raft":           1,
+	"internal/daemon/member": 2,
+
+	// Errors of a volume server, which knows only its own replica. The command assesses the loss when it is run.
+	"replication/journal": 3,
+	"replication/memory":  1,
+	"replication/server":  1,
+	"replication/tree":    3,
+
+	// Not exempt, and still to be removed.
+	"cluster/state": 1,
+	"failover/plan": 1,
 }
 
 func TestDestructiveRemediesAreTyped(t *testing.T) {

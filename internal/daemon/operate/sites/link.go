@@ -3,6 +3,7 @@ package sites
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/membership"
 	"github.com/hanode/hanode/internal/daemon/moves"
+	"github.com/hanode/hanode/internal/daemon/site"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/internal/daemon/tickets"
 )
@@ -60,7 +62,7 @@ func (b *Handlers) SiteJoin(ctx context.Context, r api.SiteRequest, _ api.Progre
 	}
 	host, err := b.Sites.Join(ctx, r.Token)
 	if err != nil {
-		return nil, moves.SiteRefusal("join", err)
+		return nil, b.refuseJoin(err)
 	}
 	own := b.Sites.Own()
 	out := &api.Outcome{Text: fmt.Sprintf("%s and %s are linked", own, host), OutageMs: api.NotKnown, ReadyMs: api.NotKnown,
@@ -72,6 +74,30 @@ func (b *Handlers) SiteJoin(ctx context.Context, r api.SiteRequest, _ api.Progre
 			Do: "start these nodes, and open the cluster's TCP port between the sites in both directions. The nodes then connect automatically; see hanode site status"}
 	}
 	return out, nil
+}
+
+func (b *Handlers) refuseJoin(err error) error {
+	var linked *site.LinkedError
+	if !errors.As(err, &linked) {
+		return moves.SiteRefusal("join", err)
+	}
+	purpose := "to link the sites again, first"
+	if linked.OtherCluster {
+		purpose = fmt.Sprintf("if that cluster no longer exists, run %s at the other site and create a new invitation there. Before you use it here,",
+			api.OpSiteRemove.Command(api.SiteRequest{Site: b.Sites.Own()}))
+	}
+	return api.Refusal("join refused", linked.Error(), "see hanode site status").Offer(purpose, api.OpSiteRemove.Command(api.SiteRequest{Site: linked.Site}))
+}
+
+// refuseRetire offers a claim only if this site's ownership of the service is unconfirmed.
+func (b *Handlers) refuseRetire(what, service string, err error) error {
+	refusal := api.AsError(moves.SiteRefusal(what, err))
+	for _, s := range b.sharedNow() {
+		if s.Name == service && s.State == api.SiteUnconfirmed {
+			refusal.Offer("to see what a claim needs,", api.OpSiteClaim.Command(api.SiteMoveRequest{Service: s.Unit()}).DryRun())
+		}
+	}
+	return refusal
 }
 
 // linkTime is how long a join waits for the other nodes of both sites.
@@ -123,7 +149,7 @@ func (b *Handlers) SiteRemove(ctx context.Context, r api.SiteRequest, _ api.Prog
 		d := &state.Decision{Kind: "site", OrderedBy: r.Who, Reason: r.Reason, Outcome: "done",
 			Sentence: fmt.Sprintf("%s has only one site again because %s declared %s permanently lost", service, r.Who, r.Site)}
 		if err := b.Tickets.Retire(ctx, tickets.Order{Service: service, Who: r.Who, Reason: r.Reason, Decision: d}); err != nil {
-			return nil, moves.SiteRefusal(what, err)
+			return nil, b.refuseRetire(what, service, err)
 		}
 	}
 	if err := b.Sites.Remove(ctx, r.Site, r.Name, r.Who, r.Reason); err != nil {
@@ -168,8 +194,9 @@ func (b *Handlers) leftShared(ctx context.Context, what string, r *api.SiteReque
 			ending = append(ending, s.Name)
 			warnings = append(warnings, fmt.Sprintf("%s will belong to this site only. Wipe the machines of %s before they are started again", s.Name, r.Site))
 		default:
-			warnings = append(warnings, fmt.Sprintf("%s has no remote replica, and needs hanode site claim after each start of this site until you link the sites again. "+
-				"If %s never returns, remove the remote block and run %s", s.Name, r.Site, api.OpSiteRemove.Command(api.SiteRequest{Site: r.Site, GoneForGood: true})))
+			warnings = append(warnings, fmt.Sprintf("%s has no remote replica, and needs %s after each start of this site until you link the sites again. "+
+				"If %s never returns, remove the remote block and run %s", s.Name, api.OpSiteClaim.Command(api.SiteMoveRequest{Service: s.Unit()}),
+				r.Site, api.OpSiteRemove.Command(api.SiteRequest{Site: r.Site, GoneForGood: true})))
 		}
 	}
 	return warnings, ending, nil

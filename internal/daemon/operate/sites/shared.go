@@ -170,7 +170,8 @@ func (b *Handlers) sharedForClaimant(run ticket.RunID) []snapshot.Shared {
 		if s.Conceded.Term == 0 || run == 0 && !(movedThere && silent) {
 			continue
 		}
-		s.Notes = append(s.Notes, fmt.Sprintf("if only the WAN link is down, and %s is up but not running the service, run this there: hanode site claim %s --conceded-term=%s", s.Peer, s.Unit(), concededCodes(all, s)))
+		s.Notes = append(s.Notes, fmt.Sprintf("if only the WAN link is down, and %s is up but not running the service, run this there: %s", s.Peer,
+			api.OpSiteClaim.Command(api.SiteMoveRequest{Service: s.Unit(), ConcededTerm: concededCodes(all, s)})))
 	}
 	return all
 }

@@ -64,13 +64,13 @@ func (b *Handlers) keepsProtection(now, next *cluster.Spec, remove []string) err
 			with.Services = append(with.Services, *sv)
 		}
 	}
-	if why := b.whyUnprotected(&with); why != "" {
-		return api.Refusal("apply refused", why, "hanode fence status")
+	if why, node := b.whyUnprotected(&with); why != "" {
+		return api.RefusalUntilFenced("apply refused", why, node)
 	}
 	return nil
 }
 
-func (b *Handlers) whyUnprotected(next *cluster.Spec) string {
+func (b *Handlers) whyUnprotected(next *cluster.Spec) (why, node string) {
 	return b.Cluster.Snapshot().State().WhyUnprotected(next)
 }
 
@@ -83,5 +83,8 @@ func (b *Handlers) awaitCleanup(ctx context.Context, now, next *cluster.Spec, re
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	b.News.Wait(ctx, func() bool { return b.whyUnprotected(next) == "" })
+	b.News.Wait(ctx, func() bool {
+		why, _ := b.whyUnprotected(next)
+		return why == ""
+	})
 }
