@@ -139,6 +139,13 @@ func (v *View) Switchover(s *Service, to string) (*Member, *Refusal) {
 	if m := v.StaleSuccessor(s); m != nil && !s.Approved {
 		return no(m.Name+" is not ready as a standby, so its data may be outdated", "to promote "+m.Name+" anyway, run hanode failover "+s.Name)
 	}
+	if chain := v.requiredHere(s); len(chain) > 0 && v.canLeave(chain[len(chain)-1], to) {
+		do := "to move them together, run hanode switchover " + chain[len(chain)-1]
+		if to != "" {
+			do += " --to " + to
+		}
+		return no(s.Name+" requires "+strings.Join(chain, ", which requires ")+", which is active on "+v.name(v.Self), do)
+	}
 	s = s.unstuck()
 	var refusal *Refusal
 	m := v.byName(to)
@@ -157,6 +164,16 @@ func (v *View) Switchover(s *Service, to string) (*Member, *Refusal) {
 		return nil, refusal
 	}
 	return m, nil
+}
+
+// canLeave reports whether a switchover of another service would be accepted.
+func (v *View) canLeave(service, to string) bool {
+	f := v.neighbour(service).Facts
+	if f == nil {
+		return false
+	}
+	m, _ := v.Switchover(f, to)
+	return m != nil
 }
 
 // refuseAll joins the refusals of all standbys.

@@ -58,7 +58,7 @@ func (v *View) Outlook(s *Service) Outlook {
 		o.Fate, o.Text = FateHeld, "held: failover limit reached"
 	case next == nil || !v.carries(next, active):
 		o.Fate, o.Text = FateDown, "DOWN until "+v.name(active)+" returns"
-		if m := v.drainedReplica(s); m != nil {
+		if m := v.awaitedUndrain(s); m != nil {
 			o.Text = "DOWN until " + m.Name + " is undrained"
 		}
 	case d.Hold:
@@ -94,6 +94,18 @@ func (v *View) Outlook(s *Service) Outlook {
 	return o
 }
 
+// awaitedUndrain returns the drained replica without which a service, or one that it depends on, could not resume, or nil.
+func (v *View) awaitedUndrain(s *Service) *Member {
+	for _, name := range v.prerequisites(s.Spec) {
+		if n := v.neighbour(name); n != nil && n.Facts != nil && n.Active == s.Lock.Holder.Node {
+			if m := v.drainedReplica(n.Facts); m != nil && v.bestStandby(n.Facts) == nil {
+				return m
+			}
+		}
+	}
+	return v.drainedReplica(s)
+}
+
 // drainedReplica returns a drained standby that is in sync, or nil. After a reboot, the active node could not resume without it.
 func (v *View) drainedReplica(s *Service) *Member {
 	active := s.Lock.Holder.Node
@@ -101,12 +113,27 @@ func (v *View) drainedReplica(s *Service) *Member {
 		if m := v.byName(name); m != nil && m.Drained && m.No != active && s.Lock.Data && v.carries(m, active) {
 			undrained := *m
 			undrained.Drained = false
-			if why, _ := v.rank(s, &undrained, name, 0); why == "" {
+			if why, _ := v.withRequiredOn(s, m).rank(s, &undrained, name, 0); why == "" {
 				return m
 			}
 		}
 	}
 	return nil
+}
+
+// withRequiredOn returns the view after those services of the active node that s requires have moved to a node, if they may run there.
+func (v *View) withRequiredOn(s *Service, m *Member) *View {
+	if len(s.Spec.Requires) == 0 {
+		return v
+	}
+	then := *v
+	then.Others = slices.Clone(v.Others)
+	for _, name := range s.Spec.Requires {
+		if n := then.neighbour(name); n != nil && n.Active == s.Lock.Holder.Node && slices.Contains(n.Spec.Nodes, m.Name) {
+			n.Active = m.No
+		}
+	}
+	return &then
 }
 
 func (v *View) candidate(s *Service, next *Member) (o Outlook) {

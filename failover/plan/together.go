@@ -64,6 +64,22 @@ func (v *View) together(s *Service, m *Member) string {
 	return v.full(s, m)
 }
 
+// requiredHere returns a chain of services, each required by the one before, that keeps s on this node.
+func (v *View) requiredHere(s *Service) (chain []string) {
+	stays := func(name string) bool {
+		n := v.neighbour(name)
+		return n != nil && n.Active != 0 && n.Active == v.Self && n.Coming == 0 && !slices.Contains(chain, name)
+	}
+	for spec := s.Spec; spec != nil; spec = v.neighbour(chain[len(chain)-1]).Spec {
+		i := slices.IndexFunc(spec.Requires, stays)
+		if i < 0 {
+			break
+		}
+		chain = append(chain, spec.Requires[i])
+	}
+	return chain
+}
+
 // strandsDependent reports whether a service that requires s, directly or not, can run on this node but could not follow s to another one.
 func (v *View) strandsDependent(s *Service, to *Member) bool {
 	mayRun := func(f *Service, m *Member) bool {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/inventory"
@@ -50,12 +51,10 @@ func (v *Verifier) VerifyTargets(ctx context.Context, what string, moves []inven
 	if f.Status, err = v.Reporter.Status(ctx, api.StatusQuery{Local: true}); err != nil {
 		return nil, err
 	}
+	warnings = failedStarts(v.Cluster.Snapshot().State(), moves)
 	var blocking []api.VerifyFinding
 	for _, m := range moves {
 		f.Service = m.Service
-		if d := v.Cluster.Snapshot().State().FailedStart(f.Spec.Service(m.Service), m.To); d != nil {
-			warnings = append(warnings, fmt.Sprintf("the last start of %s on %s failed (see hanode explain %s)", m.Service, m.To, api.DecisionID(d.ID)))
-		}
 		for _, found := range verify.BeforeMove(f, m.To) {
 			if note := noteOn(f, found); found.BlocksMove {
 				blocking = append(blocking, found)
@@ -69,6 +68,29 @@ func (v *Verifier) VerifyTargets(ctx context.Context, what string, moves []inven
 	}
 	err = v.checkReplication(ctx, what, f, moves) // last, so that its result is as recent as possible
 	return warnings, cmp.Or(ctx.Err(), err)
+}
+
+// failedStarts warns of each service that would move, or follow because of requires, to a node where its last start failed.
+func failedStarts(st *state.State, moves []inventory.Move) (warnings []string) {
+	moves = slices.Clone(moves)
+	for i := 0; i < len(moves); i++ {
+		m := moves[i]
+		for j := range st.Compiled().Services {
+			spec := &st.Compiled().Services[j]
+			if spec.Name == m.Service {
+				if d := st.FailedStart(spec, m.To); d != nil {
+					warnings = append(warnings, fmt.Sprintf("the last start of %s on %s failed (see hanode explain %s)", m.Service, m.To, api.DecisionID(d.ID)))
+				}
+			}
+			if !slices.Contains(spec.Requires, m.Service) || slices.ContainsFunc(moves, func(o inventory.Move) bool { return o.Service == spec.Name }) {
+				continue
+			}
+			if s := st.ServiceByName(spec.Name); s != nil && !s.Stopped {
+				moves = append(moves, inventory.Move{Service: s.Name, To: m.To})
+			}
+		}
+	}
+	return warnings
 }
 
 // noteOn returns the warning for a finding that does not block a move, or "" if it is not worth one.
