@@ -9,7 +9,7 @@ import (
 	"github.com/hanode/hanode/cluster/lock"
 )
 
-// CheckPause pauses one check of a service, or ends that. A paused check is not run anywhere and condemns nothing.
+// CheckPause pauses one check of a service, or ends that. A paused check is not run anywhere and cannot fail.
 type CheckPause struct {
 	Service string `pb:"1"`
 	Check   string `pb:"2"`

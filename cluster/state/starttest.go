@@ -9,8 +9,8 @@ import (
 	"github.com/hanode/hanode/cluster"
 )
 
-// KindStartTest is the kind of a decision that records whether a service worked on the node To, in a planned move or a drill.
-// Only the status depends on it.
+// KindStartTest is the kind of a decision that records whether a service worked on the node To, after a move or in a drill.
+// The status and the preference among standbys depend on it.
 const KindStartTest = "start-test"
 
 const valueTested = "tested"
@@ -43,6 +43,19 @@ func (s *State) FailedStart(spec *cluster.ServiceSpec, node string) *Decision {
 		}
 	}
 	return nil
+}
+
+// FailedStarts returns, by service, the nodes for which FailedStart has a record.
+func (s *State) FailedStarts() map[string]cluster.MemberSet {
+	nodes := map[string]cluster.MemberSet{}
+	for i := range s.Decisions {
+		if d := &s.Decisions[i]; d.Kind == KindStartTest && d.Outcome == "failed" {
+			if spec, m := s.Compiled().Service(d.Service), s.MemberByName(d.To); spec != nil && m != nil && s.FailedStart(spec, d.To) != nil {
+				nodes[d.Service] = nodes[d.Service].With(m.No)
+			}
+		}
+	}
+	return nodes
 }
 
 // startDigest identifies the parts of a spec that can make a start fail.

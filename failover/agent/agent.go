@@ -9,9 +9,9 @@
 // # Readiness
 //
 // A service is starting until every check that counts has succeeded once (Ready), or its start_timeout has ended. Checks
-// condemn only after that: until then the caller shows what Failed says but does not act on it. "Once" is counted anew
+// mark it as failed only after that: until then the caller shows what Failed says but does not act on it. "Once" is counted anew
 // whenever the role of this node, or the life of the service (Deps.Life: a new epoch, a restart), changes; without that a
-// service that is being restarted for a failed check would be condemned again before it could come up.
+// service that is being restarted for a failed check would fail again before it could come up.
 //
 // # Why it is correct
 //
@@ -21,7 +21,7 @@
 // succeeded for the first time it runs more often, so that readiness is seen soon, but its failures count only at the
 // pace of the spec.
 //
-// A program that was killed at its timeout after it had waited for a processor for most of that time condemns nobody, unless
+// A program that was killed at its timeout after it had waited for a processor for most of that time is not a failure, unless
 // that goes on for ten runs: the service it asks for may be what keeps the node busy.
 //
 // Programs start through the exec step of failover/supervise/launch, so that they inherit neither the real-time class nor

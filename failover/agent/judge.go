@@ -142,7 +142,7 @@ func Ready(st map[string]Status, specs []cluster.CheckSpec, healthy, role string
 	return good >= need(healthy, all)
 }
 
-// Failed says whether the checks of specs that run in role condemn the service, and why: more of them are failed than
+// Failed says whether the checks of specs that run in role mark the service as failed, and why: more of them are failed than
 // healthy ("all", "any", N) leaves room for. Callers act on it only once the service is no longer starting.
 func Failed(st map[string]Status, specs []cluster.CheckSpec, healthy, role string) (bool, string) {
 	all := 0

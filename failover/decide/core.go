@@ -56,11 +56,14 @@ type Core struct {
 	settling  bool
 	relatedOf *cluster.Spec // the spec that related has looked at
 	relatedIs bool
-	lastTick  cluster.Instant
-	lastBeat  cluster.Instant
-	quorumAt  cluster.Instant // when a majority was heard last
-	turnOf    int             // the service whose report came last in its turn, see parts
-	followed  bool            // beats go out with the answers to renewals, see withRenewal
+
+	failedStarts map[string]cluster.MemberSet // caches State.FailedStarts; nil: the state has changed
+
+	lastTick cluster.Instant
+	lastBeat cluster.Instant
+	quorumAt cluster.Instant // when a majority was heard last
+	turnOf   int             // the service whose report came last in its turn, see parts
+	followed bool            // beats go out with the answers to renewals, see withRenewal
 
 	fences [cluster.MaxMembers + 1]fencing // by target
 
@@ -127,6 +130,10 @@ type service struct {
 	side      side
 	rewind    rewinding
 	group     grouping
+
+	startFailed FailedStart
+	retrying    string // see Health
+	cleared     bool   // an operator has cleared the service since its current start began
 
 	// Leader side.
 	move     *move
@@ -297,7 +304,7 @@ func (c *Core) Apply(now cluster.Instant, wall int64, index uint64, cmd *state.C
 	if err != nil {
 		return o, nil, err
 	}
-	c.lastApplied = index
+	c.lastApplied, c.failedStarts = index, nil
 	switch no, narrow := about(cmd, o); {
 	case !narrow:
 		c.refresh()
@@ -356,7 +363,7 @@ func (c *Core) Restore(now cluster.Instant, st *state.State) []Action {
 		v.sites.Permit = ticket.Permit{} // the arbiter may be another one by now
 	}
 	joined := c.joined
-	c.st = st
+	c.st, c.failedStarts = st, nil
 	c.refresh()
 	switch { // the snapshot replaces commands that would have announced these
 	case c.joined && !joined:
@@ -481,6 +488,7 @@ func (c *Core) granted(v *service, e cluster.Epoch, ttl, since time.Duration) {
 		c.do(OrderDone{Service: v.no, ID: v.order.ID, Epoch: e})
 	}
 	v.order, v.drained, v.deadline, v.releasing, v.gaveUp, v.again = nil, 0, 0, nil, "", 0
+	v.cleared = false
 	v.report.Ready = false // that was the standby's word
 	if s := c.st.Service(v.no); s != nil {
 		v.restarts = s.Restarts // earlier requests to restart were meant for another tenure

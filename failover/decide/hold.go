@@ -466,7 +466,9 @@ func (c *Core) desired(d *state.Desired) {
 // beginCleared has a service begin anew at once that had given up: a hot standby, or the active, which would not do so by itself once this is forgotten. One that is being
 // moved goes on with that.
 func (c *Core) beginCleared(v *service, why string) {
+	v.cleared = true
 	if v.gaveUp != "" && (!c.tenure(v) || v.holder.Phase == lease.Serving && v.order == nil) {
+		v.cleared = false
 		c.do(Restart{Service: v.no, Why: why, Ordered: true})
 	}
 	v.gaveUp, v.again = "", 0
@@ -479,6 +481,7 @@ func (c *Core) onHealth(h Health) {
 	}
 	v.report.Ready, v.report.Unhealthy, v.leave = h.Ready && !(h.Standby && v.holder.Renews()), h.Unhealthy, h.Leave
 	v.report.FenceDoubt, v.report.CheckFailed, v.report.Unverified = h.FenceDoubt, h.CheckFailed, h.Unverified
+	v.report.VerifyFailed, v.startFailed, v.retrying = h.VerifyFailed, h.StartFailed, h.Retrying
 	if h.GaveUp == "" || v.gaveUp != "" {
 		return
 	}

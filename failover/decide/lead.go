@@ -55,6 +55,9 @@ func (c *Core) facts(v *service) *plan.Service {
 		HeldWhy: s.HeldWhy, Reports: out.Reports}
 	out.Approved, out.Approver = s.Approved()
 	out.Untracked = c.untracked()
+	if s.Lock.Eligible.Without(s.Lock.Holder.Node).Len() > 1 { // otherwise there is no choice
+		out.StartFailed = c.startFailedOn(s.Name)
+	}
 	out.Since = c.now.Sub(v.learned)
 	within := 10 * time.Minute
 	if all := c.st.Compiled(); all != nil {
@@ -74,7 +77,7 @@ func (c *Core) facts(v *service) *plan.Service {
 		}
 		if r, ok := p.said[s.No]; ok {
 			out.Reports[cluster.MemberNo(i)] = plan.Report{Ready: r.Ready, Unhealthy: r.Unhealthy, Serving: r.Serving, NoTicket: r.NoTicket, Epoch: r.Epoch, FenceDoubt: r.FenceDoubt, Replica: r.Replica,
-				WasReady: r.WasReady, Unverified: r.Unverified}
+				WasReady: r.WasReady, Unverified: r.Unverified, VerifyFailed: r.VerifyFailed}
 		}
 	}
 	if r, ok := v.released[s.Lock.Epoch]; ok {

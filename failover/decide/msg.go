@@ -77,6 +77,8 @@ type Report struct {
 	CheckFailed bool `pb:"14"` // see plan.Report; never set together with Ready or WasReady
 
 	Unverified bool `pb:"15"` // see plan.Report; never set together with Serving, so it needs no further space
+
+	VerifyFailed bool `pb:"16"` // see plan.Report
 }
 
 // Renew asks voters to extend the sender's leases. Sent is by the sender's clock and comes back in the Ack.
@@ -399,6 +401,10 @@ type Health struct {
 
 	CheckFailed bool // see plan.Report
 	Unverified  bool // see plan.Report
+
+	VerifyFailed bool // see plan.Report
+	StartFailed  FailedStart
+	Retrying     string // not empty: it is still down after on_failure called for a failover, and why
 }
 
 // Order is an operator's order to move a service that this member holds.

@@ -122,6 +122,9 @@ func (c *Core) goOn(v *service) {
 	v.releasing = &Release{Service: v.no, Epoch: v.holder.Epoch, Inc: c.cfg.Inc, To: o.to, What: clip(o.What, 20), By: clip(o.By, 100),
 		Reason: clip(o.Reason, 300), Why: clip(o.Reason, 300), Flushed: true}
 	c.do(Close{Service: v.no, Epoch: v.holder.Epoch, Why: o.What + " requested by " + o.By, Planned: true})
+	if o.to != 0 && o.to != c.self {
+		c.recordFailedStart(v, s)
+	}
 }
 
 // abort ends a planned move before its Release: the service goes on here.
@@ -274,6 +277,9 @@ func (c *Core) tendOrder(v *service) {
 	view := c.view()
 	c.neighbours(view)
 	a := plan.Active{GaveUp: v.gaveUp, Unreached: v.leave, Heard: map[cluster.MemberNo]time.Duration{}}
+	if v.again > 0 && a.Unreached == "" { // it was restarted only because no other node could take over
+		a.Unreached = v.retrying
+	}
 	for n := range c.peers {
 		if p := &c.peers[n]; p.since != 0 {
 			a.Heard[cluster.MemberNo(n)] = c.now.Sub(p.since)
@@ -288,7 +294,7 @@ func (c *Core) tendOrder(v *service) {
 	case c.now >= v.rests && c.giveWay(view, v):
 	case v.gaveUp != "" && c.now.Sub(v.gaveAt) > c.pause(v):
 		why := v.gaveUp + "; no other node can take over"
-		v.gaveUp, v.begun = "", c.now
+		v.gaveUp, v.begun, v.cleared = "", c.now, false
 		v.again++
 		c.do(Restart{Service: v.no, Why: why})
 	}
@@ -306,6 +312,9 @@ const (
 // pause is how long a service that was given up waits before it begins anew here.
 func (c *Core) pause(v *service) time.Duration {
 	d, others := min(againFirst<<min(v.again, 8), againMost), 0
+	if plan.KeepsOwnState(c.spec(v)) { // a standby needs a round of heartbeats to report WasReady
+		d = max(d, 3*c.timing.Renew)
+	}
 	for _, o := range c.svcs {
 		if o != v && o.again > 0 && o.holder.Phase == lease.Serving {
 			others++

@@ -39,6 +39,8 @@ type ServiceSummary struct {
 	Unusable   cluster.MemberSet `json:"unusable,omitempty"` // the replica cannot be opened, or is distrusted
 	Durable    []lock.Durable    `json:"durable,omitempty"`  // after a power loss of all replicas
 
+	VerifyFailed cluster.MemberSet `json:"verify_failed,omitempty"`
+
 	// What happens if the active node fails. Both are empty without an active node.
 	Fate    plan.Fate `json:"fate"`
 	Outlook string    `json:"outlook"`
@@ -78,6 +80,9 @@ func (c *Core) Summarize(now cluster.Instant, wall int64) Summary {
 			}
 			if r.Replica == cluster.ReplicaFailed || r.Replica == cluster.ReplicaDistrusted {
 				one.Unusable = one.Unusable.With(m.No)
+			}
+			if r.VerifyFailed {
+				one.VerifyFailed = one.VerifyFailed.With(m.No)
 			}
 			if r.FenceDoubt {
 				one.FenceDoubt = one.FenceDoubt.With(m.No)

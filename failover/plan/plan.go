@@ -50,6 +50,8 @@ type Report struct {
 
 	CheckFailed bool // the active node is not ready because of a check, and not because a process has exited or was stopped
 	Unverified  bool // the verification of this standby has no result yet; no decision depends on it
+
+	VerifyFailed bool // the verification of this standby has found that a start would probably fail
 }
 
 // Service is everything that is known of one service.
@@ -72,6 +74,8 @@ type Service struct {
 	By       string                      // who ordered it
 
 	Follows *PlannedMove // of a required service, which has caused the Release; nil: none
+
+	StartFailed cluster.MemberSet // nodes on which its last start failed
 
 	AwaitTarget bool // Target cannot take over now, but the leader is still waiting for it
 
@@ -356,7 +360,21 @@ func (s *Service) passedOver(m, chosen *Member) string {
 	if s.Released && chosen.No == s.Target {
 		return m.Name + " could take over, but " + chosen.Name + " was the target of the move"
 	}
+	if why := s.pastFailure(m.No); why != "" && s.pastFailure(chosen.No) == "" {
+		return m.Name + " could take over, but " + why
+	}
 	return m.Name + " could take over, but " + chosen.Name + " is the better candidate"
+}
+
+// pastFailure returns the evidence that a start would fail on a standby that reports no problem now, or "".
+func (s *Service) pastFailure(n cluster.MemberNo) string {
+	switch {
+	case s.StartFailed.Has(n):
+		return "the last start of the service failed there"
+	case s.Reports[n].VerifyFailed:
+		return "it has failed verification"
+	}
+	return ""
 }
 
 func (v *View) byName(name string) *Member {
@@ -450,6 +468,8 @@ func (v *View) rank(s *Service, m *Member, name string, place int) (string, int)
 		} else {
 			rank -= 200
 		}
+	} else if s.pastFailure(m.No) != "" {
+		rank -= 100 // outweighs only the node list and the load, because the cause may have been fixed since
 	}
 	return "", rank + 2000
 }

@@ -104,24 +104,29 @@ func (s *Runner) judgeChecks(news string) {
 		s.noteWell()
 	case failed && judging && active && !ill && !s.halted.Load():
 		s.checkFailed.Store(true)
-		s.condemn(why, s.onFailureOf(all))
+		s.restartOrFail(why, s.onFailureOf(all))
 	}
 }
 
 // onFailureOf is what is to follow on the failure: what the failed check itself says, else what the service says.
 func (s *Runner) onFailureOf(all map[string]agent.Status) cluster.OnFailure {
 	spec := s.Spec()
+	f, check := spec.OnFailure, ""
 	for i := range spec.Checks {
 		c := &spec.Checks[i]
 		if c.OnFailure != nil && all[c.Name].State == agent.StateFailed {
-			return *c.OnFailure
+			f, check = *c.OnFailure, c.Name
+			break
 		}
 	}
-	return spec.OnFailure
+	if f.Restarts > 0 && s.failsOverFirst(f, check) {
+		f.Restarts = 0
+	}
+	return f
 }
 
-// noteCondemned marks the service as failed because of its checks.
-func (s *Runner) noteCondemned(why, then string) {
+// markFailed marks the service as failed because of its checks.
+func (s *Runner) markFailed(why, then string) {
 	s.mu.Lock()
 	s.health.byCheck = true
 	s.mu.Unlock()
@@ -274,10 +279,10 @@ func (s *Runner) runChecks(ctx context.Context) {
 	}
 }
 
-// condemn handles a failed check. It restarts the processes until on_failure allows no more restarts, and then reports the failure.
-func (s *Runner) condemn(why string, f cluster.OnFailure) {
+// restartOrFail handles a failed check. It restarts the processes until on_failure allows no more restarts, and then reports the failure.
+func (s *Runner) restartOrFail(why string, f cluster.OnFailure) {
 	if len(s.Spec().Processes) == 0 || f.Restarts == 0 {
-		s.noteCondemned(why, f.Then)
+		s.markFailed(why, f.Then)
 		return
 	}
 	now := time.Now()
@@ -306,7 +311,7 @@ func (s *Runner) condemn(why string, f cluster.OnFailure) {
 	s.restarts = late
 	s.mu.Unlock()
 	if !again {
-		s.noteCondemned(why, f.Then)
+		s.markFailed(why, f.Then)
 		return
 	}
 	s.AddStep(fmt.Sprintf("restart %d of %d: %s", n+1, f.Restarts, why), "")

@@ -49,6 +49,7 @@ func (s *Runner) Tend(now cluster.Instant) {
 		s.health.up, s.outage.rose = true, now
 	}
 	o := &s.outage
+	s.hasServed = s.hasServed || s.isUp() && (len(s.Spec().Checks) > 0 || o.proven(now, s.readyAt))
 	change = o.look(now, s.wasReady(), s.health.up && s.health.unhealthy == "") || change
 	if s.serving() && o.why == "" && s.readyAt == 0 && s.pastStart() && now.Sub(s.startedAt()) >= provesItself {
 		o.begin(s.notInTime(""), now)
@@ -157,6 +158,7 @@ func (s *Runner) noteFailureAs(role, why, then string) {
 	s.health.unhealthy, s.health.gaveUp, s.health.then, s.gaveUpAt = why, why, then, time.Now()
 	if s.serving() {
 		s.outage.begin(why, s.w.Now())
+		s.outage.failsOver, s.outage.spec = then == "failover", s.Spec()
 	}
 	s.mu.Unlock()
 	s.Needs.lookAtOnce()
@@ -180,6 +182,10 @@ func (s *Runner) TellHealth() {
 	case s.RunsEverywhere():
 	case active:
 		h.Leave, h.Unhealthy = cmp.Or(cut, s.Needs.noRoom(now)), h.Unhealthy || all
+		if s.outage.failsOver && !s.isUp() {
+			h.Retrying = s.outage.why
+		}
+		h.StartFailed = s.failedStart()
 	default:
 		h.Unhealthy = h.Unhealthy || s.Needs.ForTakeover(now) != ""
 	}
@@ -189,10 +195,24 @@ func (s *Runner) TellHealth() {
 	if active {
 		s.Needs.noteActive(s.Spec(), h.Ready)
 	}
-	h.Unverified = s.Unverified()
+	h.Unverified, h.VerifyFailed = s.Unverified(), s.Needs.failedVerification()
 	h.CheckFailed = active && !h.Ready && s.checkFailed.Load()
 	s.mu.Unlock()
 	s.w.Step(h)
+}
+
+// isUp reports whether the active service is ready now, however briefly. It requires mu.
+func (s *Runner) isUp() bool {
+	return s.readyAt != 0 && s.health.up && !s.health.unchecked && s.health.unhealthy == ""
+}
+
+// failedStart returns the failure of a service that has not worked in this tenure, if any. It requires mu.
+func (s *Runner) failedStart() decide.FailedStart {
+	failedOnce := s.readyAt != 0 && s.outage.shaky == 0 // without checks, only a repeated exit shows that the start is the cause
+	if s.hasServed || s.isUp() || failedOnce || s.outage.why == "" {
+		return decide.FailedStart{}
+	}
+	return decide.FailedStart{Spec: cmp.Or(s.outage.spec, s.Spec()), Why: s.outage.why}
 }
 
 // lastWords is what a process said last, as the end of a sentence. Whoever was killed had no last words to say: his failover does not wait for them.
@@ -250,6 +270,9 @@ type outage struct {
 	rose  cluster.Instant // when that ran again
 	shaky cluster.Instant // the first end since it proved itself; 0: none
 	cause string          // of the newest end
+
+	failsOver bool                 // on_failure has called for a failover
+	spec      *cluster.ServiceSpec // with which it was last given up
 }
 
 const (

@@ -44,6 +44,7 @@ type Needs struct {
 	checked standbyVerdict
 
 	verified, served *cluster.ServiceSpec // see verified.go
+	verifyFailed     bool
 }
 
 // SetMissing takes note of a look at programs, users, directories and disks that has ended now. missing: what is not as it must be; "": nothing.

@@ -69,11 +69,15 @@ func (s *Runner) restartProcesses(ctx context.Context, o orderRestart) {
 	if s.Spec().DetectsFast() && s.checkHangs() { // before noteFall discards the results of the checks
 		stop = s.procs.StopHung
 	}
+	s.mu.Lock()
+	if s.active.Load() {
+		s.health.gaveUp = "" // the core would take another report of it for a new failure
+	}
 	if o.ordered {
-		s.mu.Lock()
 		s.outage = outage{}
-		s.mu.Unlock()
-	} else {
+	}
+	s.mu.Unlock()
+	if !o.ordered {
 		s.noteFall(o.why)
 	}
 	role := s.role()

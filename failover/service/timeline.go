@@ -17,6 +17,7 @@ type timeline struct {
 	readyAt   cluster.Instant // the checks succeeded
 	steps     []state.Step    // that the log was not told yet
 	told      state.Decision  // what it was told last, without steps
+	hasServed bool            // its checks have passed, or it has none and has run for provesItself
 	pending   bool            // the lease has been granted, but the runner has not begun to start the service
 }
 
@@ -37,7 +38,7 @@ func (s *Runner) beginTimeline(o orderOpen) {
 	// The checks of a hot standby may pass before its promote command has succeeded.
 	promotes := slices.ContainsFunc(s.Spec().Processes, func(p cluster.ProcessSpec) bool { return len(p.Promote) > 0 })
 	s.health = healthState{up: s.health.up && s.Spec().Hot() && !promotes}
-	s.checks, s.outage, s.pending = nil, outage{}, false
+	s.checks, s.outage, s.pending, s.hasServed = nil, outage{}, false, false
 }
 
 // AddStep adds what has happened just now.
@@ -61,6 +62,7 @@ func (s *Runner) noteReady(how string) {
 		return
 	}
 	s.readyAt = s.w.Now()
+	s.hasServed = s.hasServed || s.health.up && len(s.Spec().Checks) > 0
 	s.mu.Unlock()
 	s.TellHealth()
 	s.AddStepOf(state.StepReady, how, "")

@@ -7,14 +7,21 @@ import (
 )
 
 // SetVerified records the spec with which the verification of this standby last finished, whatever it found. nil means that there is no result.
-func (s *Runner) SetVerified(sv *cluster.ServiceSpec) {
+// failed means that this node has a finding with which a failover would probably fail.
+func (s *Runner) SetVerified(sv *cluster.ServiceSpec, failed bool) {
 	s.Needs.mu.Lock()
-	was := s.Needs.verified
-	s.Needs.verified = sv
+	changed := sv != s.Needs.verified || failed != s.Needs.verifyFailed
+	s.Needs.verified, s.Needs.verifyFailed = sv, failed
 	s.Needs.mu.Unlock()
-	if sv != was {
+	if changed {
 		s.TellHealth()
 	}
+}
+
+func (d *Needs) failedVerification() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.verifyFailed
 }
 
 // noteActive discards the standby's result. A successful start replaces the built-in checks, so a switchover does not interrupt protection.

@@ -5,7 +5,7 @@ const ReasonCheckFailed = "check-failed"
 
 // These reasons describe a standby that reports itself as ready.
 const (
-	ReasonStartFailed = "start-failed" // the service failed there in a planned move or a drill
+	ReasonStartFailed = "start-failed" // the service failed there at its last start or in a drill
 	ReasonCheckPaused = "check-paused" // one of its checks is paused
 )
 

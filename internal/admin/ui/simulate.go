@@ -60,7 +60,7 @@ func simulatedOutcome(w io.Writer, v *api.SimulatedService, x *api.SimulatedOutc
 	fmt.Fprintf(w, "  %d of %s: %s\n", x.Runs, count(int64(runs), "run"), o.paint(tone, clean(text)))
 	line := func(name, text string) { wrap(w, o, "  "+label(name), text) }
 	if x.Unhealthy {
-		line("warning", x.Active+" reports a problem with this service, so it may not run there. See hanode alarm list.")
+		line("warning", x.Active+" reports a problem with this service, so it may not run there. See hanode status.")
 	}
 	if x.OtherSite != "" {
 		line("warning", x.OtherSite)

@@ -485,7 +485,7 @@ func reasonText(r string, v *api.Service) string {
 	case api.ReasonCheckFailed:
 		return "check-failed: a check is failing, so clients may not be served. See hanode alarm list"
 	case api.ReasonStartFailed:
-		return "start-failed: the last planned move or drill failed on " + clean(v.Standby)
+		return "start-failed: the last start or drill failed on " + clean(v.Standby)
 	case api.ReasonCheckPaused:
 		return "check-paused: a check of the standby is paused, so its readiness is unknown"
 	case api.ReasonNoSpareVote:

@@ -45,9 +45,10 @@ func (n *Node) keepRechecking(ctx context.Context) error {
 			again = time.After(pause)
 		}
 		took := time.Since(began)
+		failed := n.operator.Verifier.FailuresHere()
 		for _, s := range n.list() {
 			if !s.IsActive() {
-				s.SetVerified(n.operator.Verifier.Verified(s.Name))
+				s.SetVerified(n.operator.Verifier.Verified(s.Name), failed[s.Name] > 0)
 			}
 		}
 		n.restAfterRecheck(ctx, took)

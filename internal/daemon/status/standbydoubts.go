@@ -34,7 +34,7 @@ func addStandbyDoubts(out *api.Service, st *state.State, now time.Time) {
 		}
 		if d := st.FailedStart(spec, out.Standby); d != nil {
 			reset := api.OpService.Command(api.ServiceRequest{Action: api.ActionClear, Service: s.Name})
-			degrade(api.ReasonStartFailed, "fail", fmt.Sprintf("Fix the cause on %s, then repeat the move or the drill, or run %s. %s", d.To, reset, d.Sentence))
+			degrade(api.ReasonStartFailed, "fail", fmt.Sprintf("Fix the cause on %s, then test it with a switchover or a drill, or run %s. %s", d.To, reset, d.Sentence))
 		}
 		if check := pausedStandbyCheck(s, spec, now); check != "" {
 			risk := "fail"

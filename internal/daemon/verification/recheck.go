@@ -43,7 +43,9 @@ func (v *Verifier) Verified(service string) *cluster.ServiceSpec {
 	return nil
 }
 
-// failuresHere counts the failures of this node that end protection, by service.
+// FailuresHere counts the failures of this node that end protection, by service.
+func (v *Verifier) FailuresHere() map[string]int { return v.failuresHere(v.current().Open) }
+
 func (v *Verifier) failuresHere(open []api.VerifyFinding) map[string]int {
 	n := map[string]int{}
 	for _, f := range open {
@@ -62,7 +64,7 @@ func (v *Verifier) FilesChanged(service string) bool {
 
 // outdated returns the services whose last result on this node is no longer evidence, and whether each has an active node.
 func (v *Verifier) outdated(st *state.State) map[string]bool {
-	due, kept, failures := map[string]bool{}, map[string]*checked{}, v.failuresHere(v.current().Open)
+	due, kept, failures := map[string]bool{}, map[string]*checked{}, v.FailuresHere()
 	retry := v.retry.Swap(false)
 	for i := range st.Services {
 		s := &st.Services[i]
@@ -184,7 +186,7 @@ func (v *Verifier) Recheck(ctx context.Context) (pending bool) {
 
 // participants returns the other nodes whose facts a recheck of some services needs, and the services to judge on each node.
 func (v *Verifier) participants(st *state.State, names []string) (others []source, judged map[string]map[string]verify.Passed) {
-	judged, failures := map[string]map[string]verify.Passed{}, v.failuresHere(v.current().Open)
+	judged, failures := map[string]map[string]verify.Passed{}, v.FailuresHere()
 	for _, m := range st.Members {
 		if m.Removed {
 			continue

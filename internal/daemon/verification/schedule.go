@@ -29,7 +29,7 @@ const (
 )
 
 // store keeps the last report of this node, and the schedule, which all nodes share. Neither is in the
-// log: no decision depends on them, and a report must be possible without a quorum.
+// log: safety does not depend on them, and a report must be possible without a quorum.
 type store struct {
 	dir     string
 	changed chan struct{}

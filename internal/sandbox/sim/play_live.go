@@ -286,7 +286,8 @@ func (s *script) copyService(v *state.Service) {
 	real := s.live.service(v.Name)
 	s.behind[v.No] = s.live.behind(v)
 	for _, n := range (v.Lock.Eligible &^ s.live.summary.Unreachable &^ s.live.cutFrom(s.live.summary.Self) &^ v.Side.Excluded).List() {
-		s.health[onHost{int(n) - 1, v.No}] = decide.Health{Service: v.No, Ready: real.Ready.Has(n), Unhealthy: real.Unhealthy.Has(n), FenceDoubt: real.FenceDoubt.Has(n)}
+		s.health[onHost{int(n) - 1, v.No}] = decide.Health{Service: v.No, Ready: real.Ready.Has(n), Unhealthy: real.Unhealthy.Has(n), FenceDoubt: real.FenceDoubt.Has(n),
+			VerifyFailed: real.VerifyFailed.Has(n)}
 		s.w.hosts[n-1].volume(v.No).fs.failed = real.Unusable.Has(n)
 	}
 	if real.Active != 0 {

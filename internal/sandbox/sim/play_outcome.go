@@ -65,6 +65,9 @@ func (s *script) outcomes() map[string]outcome {
 			if o.Result == api.SimulatedFailover && slices.ContainsFunc(s.live.in.VerifyFailures, func(f api.VerifyFinding) bool { return f.Service == v.Name && f.Member == h.name }) {
 				o.Unhealthy = true
 			}
+			if d := s.live.final.FailedStart(spec, h.name); d != nil && o.Result == api.SimulatedFailover {
+				o.Unhealthy, o.Why = true, append([]string{d.Sentence}, o.Why...)
+			}
 			o.Outlook, o.IfActiveFails = api.Outlook(after.Fate), after.Outlook
 			if t.outages > 0 {
 				o.outage = t.outage

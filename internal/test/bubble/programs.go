@@ -102,6 +102,21 @@ func (m *Machine) Break(service string) {
 	}
 }
 
+// Crash makes the first process of a service exit once on the active node. It returns after any restart by the supervisor.
+func (m *Machine) Crash(service string) {
+	var s *supervisor
+	m.w.locked(func() { s = m.w.active(service)[0] })
+	if s.OnFailure.Restarts == 0 || s.SkipsRestarts(&s.Specs[0], supervise.Active) {
+		m.Break(service)
+		m.Repair(service)
+		return
+	}
+	m.w.Must(s.Kill(m.context()))
+	s.Events(supervise.Event{Kind: supervise.Restarting, Service: service, Process: s.Specs[0].Name, Role: supervise.Active, Reason: errBroken.Error()})
+	time.Sleep(s.OnFailure.Backoff)
+	m.w.Must(s.Start(m.context(), supervise.Active, 0))
+}
+
 // Repair undoes Break.
 func (m *Machine) Repair(service string) { m.w.locked(func() { delete(m.broken, service) }) }
 

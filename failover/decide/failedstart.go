@@ -1,0 +1,34 @@
+package decide
+
+import (
+	"fmt"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
+)
+
+// FailedStart is the failure of a service that has not worked in its tenure. The zero value means that there is none.
+type FailedStart struct {
+	Spec *cluster.ServiceSpec // with which it failed; the log may have a newer one
+	Why  string
+}
+
+// startFailedOn returns the nodes on which the last start of a service failed.
+func (c *Core) startFailedOn(service string) cluster.MemberSet {
+	if c.failedStarts == nil {
+		c.failedStarts = c.st.FailedStarts()
+	}
+	return c.failedStarts[service]
+}
+
+// recordFailedStart is called as a service leaves this node, which then looks healthy again if it is a cold standby.
+// The confirmation of a planned move records its own failures.
+func (c *Core) recordFailedStart(v *service, s *state.Service) {
+	d, self := c.st.Decision(s.LastMove), c.st.MemberName(c.self)
+	if v.startFailed.Why == "" || v.cleared || d == nil || d.Kind != "failover" && d.Kind != "start" {
+		return
+	}
+	if cmd := c.st.StartTest(v.startFailed.Spec, self, false, fmt.Sprintf("%s failed to start on %s: %s", s.Name, self, v.startFailed.Why)); cmd != nil {
+		c.tell(cmd)
+	}
+}
