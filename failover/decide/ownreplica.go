@@ -52,22 +52,34 @@ func (c *Core) Distrusts(no cluster.ServiceNo, node cluster.MemberNo) bool {
 	return v != nil && c.facts(v).Reports[node].Replica == cluster.ReplicaDistrusted
 }
 
-// unstickForStandby ends the sticky state of a released service whose replica is lost, so that a standby can take over. Only the
+// unstickForStandby ends the sticky state of a released service that cannot resume here, so that a standby can take over. Only the
 // holder knows that it has acknowledged nothing alone.
 func (c *Core) unstickForStandby(v *service) {
 	s := c.rec(v)
 	if s == nil || !s.Lock.Sticky || s.Lock.Holder != c.me() || v.holder.Epoch != s.Lock.Epoch || v.data.alone != 0 || c.now < v.data.retry {
 		return
 	}
+	why := " cannot resume the service from its replica, so an in-sync standby may take over without the witness"
 	if r := c.ownReport(v).Replica; r == cluster.ReplicaOpen || r == cluster.ReplicaClosed {
-		return
+		if _, back := c.witness(); !back || !c.displaced(v) {
+			return
+		}
+		why = " cannot resume the service because of other services, and the witness is reachable again, so a standby may take over"
 	}
 	l, me := &s.Lock, c.st.MemberName(c.self)
 	v.data.retry = c.now.Add(c.renewEvery())
 	c.proposeOnce(&v.data.unsticking, &state.Command{
 		Sticky: &state.Sticky{Service: v.no, Sticky: lock.Sticky{Epoch: l.Epoch, Gen: l.Gen, Holder: c.me(), Off: true}},
 		Decision: &state.Decision{Kind: "witness", Service: s.Name, From: me, To: me, OrderedBy: "policy", EpochFrom: l.Epoch, EpochTo: l.Epoch, Outcome: "done",
-			Sentence: me + " cannot resume the service from its replica, so an in-sync standby may take over without the witness"}})
+			Sentence: me + why}})
+}
+
+// displaced reports whether other services keep a service off this node.
+func (c *Core) displaced(v *service) bool {
+	view := c.view()
+	c.neighbours(view)
+	_, why := view.GiveWay(c.facts(v))
+	return why != ""
 }
 
 // proposeOnce proposes a command unless its previous proposal is still pending.
