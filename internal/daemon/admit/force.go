@@ -78,6 +78,8 @@ func force(c *snapshot.Detail, inv loss.Inventory, r api.ForceRequest, up cluste
 	name, contested := st.MemberName(holder), holder != 0 && holder != to.No && up.Has(holder)
 	serves := look.Facts != nil && look.Facts.Reports[holder].Serving && !look.Facts.Reports[holder].Unhealthy && !look.Facts.Released
 	switch {
+	case look.Facts != nil && look.Facts.Spec != nil && look.Facts.Spec.Run == "everywhere":
+		return nil, api.Refusal(what, `the service has run = "everywhere", so it has no active node to replace`, "hanode status "+s.Name)
 	case contested && !s.Stopped && !serves:
 		return nil, api.Refusal(what, name+" is reachable, so it may still resume the service",
 			"follow the remedy in hanode status. If "+name+" cannot be repaired, power it off and repeat this command on "+r.To)
