@@ -106,11 +106,19 @@ func (s Views) OwnerUnreachable(sv *snapshot.Shared) bool {
 
 // ActiveOf is the node that serves, at whichever site; "": none is known.
 func (s Views) ActiveOf(sv *snapshot.Shared) string {
-	active := sv.Active
-	for _, node := range s.NodesAt(sv.Holder) {
-		active = cmp.Or(active, s.ServiceOf(node, sv.Name).Active)
+	var current, isolated string // a node without quorum may have missed a failover
+	note := func(view api.SiteService) {
+		if view.Lock != nil && !view.Lock.Quorum {
+			isolated = cmp.Or(isolated, view.Active)
+		} else {
+			current = cmp.Or(current, view.Active)
+		}
 	}
-	return active
+	note(sv.SiteService)
+	for _, node := range s.NodesAt(sv.Holder) {
+		note(s.ServiceOf(node, sv.Name))
+	}
+	return cmp.Or(current, isolated)
 }
 
 // CatchingUp says that a copy which the active feeds is on its way to be whole.

@@ -300,6 +300,8 @@ func outlookOf(s survey.Views, sv *snapshot.Shared, peerSilent time.Duration) ap
 	case heir.Unplaced != "":
 		out.Outlook, out.IfLost = api.OutlookDown, "DOWN, because it does not fit at "+sv.Other
 		out.Notes = append(out.Notes, s.WhyUnplaced(survey.Unit{sv})+". To fix this, "+survey.PlacementRemedy(sv.Other))
+	case sv.State != api.SiteAway && sv.Isolated && s.ServiceOf(heir.Node, sv.Name).Failover != sv.Failover: // this node's log is outdated
+		out.Outlook, out.IfLost = api.OutlookUnknown, unknownIfIsolated+sv.Holder
 	case sv.Failover != "automatic" || out.NotAutomatic != "":
 		out.Outlook, out.IfLost = api.OutlookManual, order
 	case out.LossMs < 0 || lag > sv.Spec.MaxLoss:
