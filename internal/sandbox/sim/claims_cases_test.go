@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/hanode/hanode/cluster/ticket"
+	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 )
 
@@ -41,6 +42,13 @@ func TestClaimsInRareStates(t *testing.T) {
 		{"an asynchronous replica returns", "a b w", db("async", "a b", ""), "kill b, break a db, start b", "DOWN: failed on a"},
 		{"the other site takes over", "a b w/x", db("volume", "a b", withRemote+withSiteFailover), "kill b, kill a", "db active x"},
 		{"a ticket delays one of two competing services", "a b w/x", db("cold", "b", withRemote+"load = 60", service("web", "cold", "b", "load = 60")), "kill b, start b, cycle a", "web runs on [b]"},
+		{"a failback follows the failover", "a b c", db("volume", "c b a", withFailback), "kill c, cut b c, start c", "automatic failover to a"},
+		{"a slow replica reconnects", "a b w", db("volume", "a b", withFailback), "kill a, slow a, kill b, start a, start b", "db active b"},
+		{"remedies at a partitioned site come in turn", "a b w/x y wl", db("volume", "b a", withRemote+"priority = 90", service("web", "volume", "a b", withRemote+`apart = ["db"]`)), "cut x y", "web runs on [a]"},
+		{"an isolated node reports an outdated ticket", "a b w/x", db("volume", "a b", withRemote+withSiteFailover), "wan a, isolate a, wan a, ask x", "status on x"},
+		{"an isolated node forecasts from an outdated ticket", "a b w/x", db("volume", "a b", withRemote+withSiteFailover), "wan a, isolate a, wan a, ask a", "status on a"},
+		{"a pinned service is displaced", "a b w", db("volume", "a b", "priority = 90", service("web", "cold", "b a", `apart = ["db"]`)), "pause a, switchover a web, kill w, lapse a, start w, resume a", "db active b"},
+		{"a failover would displace a forced service", "a b w", db("volume", "a b", "priority = 90", service("web", "cold", "b a", `apart = ["db"]`)), "pause a, switchover a web, kill w, restart a, start w, resume a", "web runs on [a]"},
 		{"the other site avoids a node", "a b w/x y wl", db("volume", "a b", withRemote+withSiteFailover), "avoid x", "protected"},
 	} {
 		t.Run(x.name, func(t *testing.T) {
@@ -74,6 +82,16 @@ func TestClaimsInRareStates(t *testing.T) {
 	}
 }
 
+func TestAnActiveActiveServiceCannotBeForced(t *testing.T) {
+	withServices(t, "a b w", []serviceConfig{{name: "db", kind: "exclusive", nodes: []string{"a", "b"}}}, func(d *deployment, s *session) {
+		a, force := d.named("a"), api.OpForce.Command(api.ForceRequest{Service: "db", To: "a", AcceptLoss: true})
+		_, err := (&walk{d: d}).runCommand(s, operatorCommand{on: a, Command: force}, false)
+		if l := a.core.State().ServiceByName("db").Lock; err == nil || l.Holder.Node != 0 {
+			t.Errorf("the holder is %v, and the error %v", l.Holder, err)
+		}
+	})
+}
+
 // perform takes one step, which is a verb, a member and further arguments.
 func (k *walk) perform(s *session, words []string) {
 	m, e := k.d.named(words[1]), happening{apply: func() {}}
@@ -90,6 +108,23 @@ func (k *walk) perform(s *session, words []string) {
 		m.w.candidate(m.host, true)
 	case "break":
 		m.broken[words[2]] = true
+	case "wan":
+		k.d.wanDown = !k.d.wanDown
+		s.runFor(settleFor * 2)
+	case "ask":
+		k.ask = m
+	case "isolate":
+		e.apply = func() { m.w.script.apply(step{verb: isolates, member: m.i}) }
+	case "lapse":
+		n := m.core.State().ServiceByName("db").No
+		m.step(decide.Lapsed{Service: n, Epoch: m.gate(n).epoch})
+	case "restart":
+		m.crash()
+		m.start()
+	case "switchover":
+		must(k.runCommand(s, operatorCommand{on: m, Command: api.OpSwitchover.Command(api.MoveRequest{Service: words[2], To: m.name})}, false))
+	case "resume":
+		must(k.runCommand(s, operatorCommand{on: m, Command: api.OpResume.Command(api.PauseRequest{Service: "db"})}, false))
 	case "slow":
 		m.slowDisk = true
 	case "fence":

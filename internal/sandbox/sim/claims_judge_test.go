@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -29,7 +30,7 @@ func (k *walk) collect(s *session) *claims {
 	for _, m := range nodes {
 		c.healthy = c.healthy && len(undoCommands(m.core.State(), m.wall())) == 0
 	}
-	asked := anyOf(d.rng, nodes...)
+	asked := cmp.Or(k.ask, anyOf(d.rng, nodes...))
 	for _, m := range nodes {
 		if m == asked || len(d.sites) == 1 { // with two sites, a local status needs the background surveys
 			k.shown = append(k.shown, statusOn(s, m, m != asked))
@@ -125,7 +126,7 @@ func (k *walk) judgeKill(c *claims, victim *machine) {
 		}
 		switch claim := "forecast " + string(v.Outlook); {
 		case v.Outlook == api.OutlookFailover:
-			predict(claim, func() bool { return returns() && d.named(v.Standby).runs(v.Name) })
+			predict(claim, func() bool { return returns() && d.named(v.Standby).tookOver(v.Name, victim) })
 		case v.Outlook == api.OutlookOthersContinue:
 			predict(claim, returns)
 		case v.Outlook == api.OutlookUnknown:
@@ -155,6 +156,16 @@ func (k *walk) judgeKill(c *claims, victim *machine) {
 	})
 }
 
+// tookOver reports whether this node runs a service, or has served it after the victim and then passed it on in an automatic failback.
+func (m *machine) tookOver(service string, victim *machine) bool {
+	if m.runs(service) {
+		return true
+	}
+	moves := where(m.w.script.newest().Decisions, func(d state.Decision) bool { return d.Service == service && d.EpochTo > d.EpochFrom && d.From != d.To })
+	n := len(moves)
+	return n >= 2 && moves[n-2].From == victim.name && moves[n-2].To == m.name && moves[n-1].Kind == "failback"
+}
+
 // reactionTime is how long the consequences of a failure can take to appear.
 func (d *deployment) reactionTime() time.Duration {
 	if strings.Contains(d.text, "on_partition") || d.registers != nil {
@@ -180,17 +191,27 @@ func (k *walk) judgeSiteLoss(c *claims, site *datacenter) {
 		site.each((*machine).powerOff)
 		var all []prediction
 		for _, v := range owned {
-			k.note("forecast for", v.Name, v.IfLost)
+			k.note("forecast for", v.Name, v.IfLost, v.Notes)
 			all = append(all, prediction{"site forecast " + string(v.Outlook), c.sites.Node, v.Name, func() bool { return (d.servedBy(v.Name) != nil) == (v.Outlook == api.OutlookFailover) }})
 		}
 		k.verify(s, settleFor, all)
-		for _, v := range owned {
-			if v.Outlook == api.OutlookManual && d.servedBy(v.Name) == nil {
+		// Of services that compete for a node, the status offers the remedy of the more important one first.
+		waiting := where(owned, func(v api.SiteService) bool { return v.Outlook == api.OutlookManual })
+		for range owned {
+			waiting = where(waiting, func(v api.SiteService) bool {
+				if d.servedBy(v.Name) != nil {
+					return false
+				}
 				r := k.nextRemedy(s, v.Name)
-				if k.expect("site forecast manual: a remedy follows", r != nil, v.Name, v.IfLost) {
+				if r != nil {
+					k.expect("site forecast manual: a remedy follows", true)
 					k.followRemedy(s, v.Name, r)
 				}
-			}
+				return r == nil
+			})
+		}
+		for _, v := range waiting {
+			k.expect("site forecast manual: a remedy follows", false, v.Name, v.IfLost)
 		}
 		for _, v := range owned {
 			c.hurt[v.Name] = c.hurt[v.Name] || d.servedBy(v.Name) == nil
@@ -371,6 +392,7 @@ func (k *walk) suffer(s *session, site *datacenter, e happening) {
 	if in != nil {
 		unseen = k.d.named(in.Node).unseenFaults()
 	}
+	slow := site.slowToReconnect()
 	e.apply()
 	k.settle(s)
 	if in == nil {
@@ -398,6 +420,10 @@ func (k *walk) suffer(s *session, site *datacenter, e happening) {
 			}
 			return
 		}
+	}
+	if slow && (e.text == "heal" || strings.Contains(e.text, "return")) {
+		k.counts["simulations whose stated assumptions were false"]++
+		return
 	}
 	v := wrong[0]
 	k.expect("simulate "+strings.Join(where(strings.Fields(e.text), func(w string) bool { return len(w) > 2 }), " "), false, "on", in.Node, v.Name, "is served by", k.d.servedBy(v.Name), "predicted:", v.Outcomes[0].Result, v.Outcomes[0].ServedBy, v.Outcomes[0].Why, "really:", k.verdict(v.Name))
@@ -431,6 +457,20 @@ func (m *machine) unseenFaults() []*machine {
 		})
 		return o.up && !m.hearsOf(o) || damaged && (excluded || !m.reaches(o)) || cut && !m.reaches(o)
 	})
+}
+
+// slowToReconnect reports whether a replica on a slow disk is neither in sync nor connected to an active node. No member can
+// know that it will stay behind, and hanode simulate prints that it assumes the opposite.
+func (c *datacenter) slowToReconnect() bool {
+	for _, m := range where(c.machines, func(m *machine) bool { return m.slowDisk }) {
+		for _, s := range c.script.newest().Services {
+			connected := slices.ContainsFunc(c.machines, func(o *machine) bool { return o.runs(s.Name) && o.reaches(m) })
+			if s.Lock.Data && (s.Lock.Eligible &^ s.Lock.InSync).Has(no(m.i)) && !connected {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // hearsOf reports whether a member is reachable, directly or according to the heartbeats of another one.

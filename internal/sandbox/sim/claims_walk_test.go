@@ -96,6 +96,7 @@ type walk struct {
 	history  []string
 	base     *checkpoint // of the state that is being judged
 	shown    []*api.Status
+	ask      *machine // for the full status; nil: a random node
 	reported map[string]bool
 }
 

@@ -288,9 +288,12 @@ func (*datacenter) respec(*host)      {}
 func (c *datacenter) transcript(who string) (*world, string) { return c.d.sites[0].world, who }
 
 // ticketChanged restarts the site's own record of acknowledged writes. The judge follows them across sites.
-func (c *datacenter) ticketChanged(s *state.Service, _ *state.Command) {
+func (c *datacenter) ticketChanged(s *state.Service, cmd *state.Command) {
 	if c.top[s.No].Ticket.Elsewhere() && s.Lock.Ticket.Holds() {
 		c.acked(s.No).ops = nil
+		for _, member := range cmd.Ticket.With {
+			c.acked(c.script.newest().ServiceByName(member.Service).No).ops = nil
+		}
 	}
 }
 
