@@ -2,7 +2,6 @@ package state
 
 import (
 	"strconv"
-	"strings"
 	"time"
 )
 
@@ -55,18 +54,6 @@ func (d *Decision) NoteCacheLost() { d.Values[valueCacheLost] = "true" }
 
 // Cause returns the cause of a grant. It is empty for other decisions, and for those of older releases.
 func (d *Decision) Cause() Cause { return Cause(d.Values[valueCause]) }
-
-// RollbackOf begins the Reason of a rollback.
-const RollbackOf = "rollback of "
-
-// RevertedMove returns the planned move that a switchover with this reason rolls back, as in "drain of a", or "".
-func RevertedMove(reason string) string {
-	move, ok := strings.CutPrefix(reason, RollbackOf+"the ")
-	if ok && (move == "switchover" || move == "failback" || strings.HasPrefix(move, "drain of ") || strings.HasPrefix(move, "change to spec version ")) {
-		return move
-	}
-	return ""
-}
 
 // Lease returns the length of the lease at the time of a grant, or 0 if it was not recorded.
 func (d *Decision) Lease() time.Duration {

@@ -89,6 +89,16 @@ func (o Obstacle) DeadMount() bool {
 	return strings.Contains(o.What, "transport endpoint is not connected") || strings.Contains(o.What, "software caused connection abort")
 }
 
+// RevertedMove returns the planned move that a decision rolls back, as in "drain of a", or "". Nodes record that only in its reason.
+func RevertedMove(kind, reason string) string {
+	move, ok := strings.CutPrefix(reason, "rollback of the ")
+	if ok && kind == "switchover" &&
+		(move == "switchover" || move == "failback" || strings.HasPrefix(move, "drain of ") || strings.HasPrefix(move, "change to spec version ")) {
+		return move
+	}
+	return ""
+}
+
 // IsRollback reports whether the sentence of a move describes a rollback. Its kind is switchover, for older versions.
 func IsRollback(sentence string) bool {
 	return strings.HasSuffix(sentence, " failed and was rolled back")

@@ -18,7 +18,7 @@ import (
 
 const (
 	confirmEvery = 50 * time.Millisecond
-	rollbackOf   = state.RollbackOf
+	rollbackOf   = "rollback of " // begins the reason of a rollback
 	// alarmsWithin is how long the nodes may take to clear their alarms about a service that has recovered.
 	alarmsWithin = 3 * time.Second
 )

@@ -45,12 +45,12 @@ func (n *Node) noteServiceDecision(cmd *state.Command, d *state.Decision, o stat
 		if len(d.Steps) > 0 { // the last step was taken when the command was proposed
 			zero = zero.Add(-time.Duration(d.Steps[len(d.Steps)-1].Us) * time.Microsecond)
 		}
-		m := incident.Move{Service: d.Service, From: d.From, To: d.To, Reason: reasonOf(d), Decision: api.DecisionID(o.Decision), Zero: zero, Forced: cmd.Force != nil, Sentence: d.Sentence, Lost: d.Lost}
+		m := incident.Move{Service: d.Service, From: d.From, To: d.To, Reason: reasonOf(d), Decision: api.DecisionID(o.Decision), Zero: zero, Forced: cmd.Force != nil, Sentence: status.SentenceOf(d), Lost: d.Lost}
 		if spec := n.m.StateNow().Compiled(); spec != nil {
 			m.Lost = claim.RecordedLoss(d.Lost, spec.Service(d.Service))
 		}
 		m.Shutdown = d.OrderedBy == "policy" && d.Reason == shutdownReason(d.From) && d.From != d.To
-		m.Requested, m.Reverts = d.OrderedBy != "policy" && d.OrderedBy != "", state.RevertedMove(d.Reason)
+		m.Requested, m.Reverts = d.OrderedBy != "policy" && d.OrderedBy != "", api.RevertedMove(d.Kind, d.Reason)
 		if m.Reason != incident.SiteLost {
 			m.Epoch = uint64(o.Epoch)
 		}
@@ -62,7 +62,7 @@ func reasonOf(d *state.Decision) incident.Reason {
 	switch {
 	case d.Kind == "site-failover", (d.Kind == "site-switchover" || d.Kind == "site-failback") && d.Values["possible_loss_ms"] != "":
 		return incident.SiteLost
-	case d.Kind == "switchover" && state.RevertedMove(d.Reason) != "":
+	case api.RevertedMove(d.Kind, d.Reason) != "":
 		return incident.RolledBack
 	case !unplanned(d):
 		return incident.Planned

@@ -81,7 +81,7 @@ func (b *Reporter) explain(c *snapshot.Detail, st *api.Status, out *api.Explanat
 		if err != nil || d == nil {
 			return false
 		}
-		out.Kind, out.Sentence, out.Decision = "decision", d.Sentence, b.decision(s, d)
+		out.Kind, out.Sentence, out.Decision = "decision", SentenceOf(d), b.decision(s, d)
 		return true
 	}
 	if out.Target == "" {
@@ -90,7 +90,7 @@ func (b *Reporter) explain(c *snapshot.Detail, st *api.Status, out *api.Explanat
 			return true
 		}
 		d := &s.Decisions[len(s.Decisions)-1]
-		out.Kind, out.Sentence, out.Decision = "decision", d.Sentence, b.decision(s, d)
+		out.Kind, out.Sentence, out.Decision = "decision", SentenceOf(d), b.decision(s, d)
 		return true
 	}
 	svc := s.ServiceByName(out.Target)
@@ -106,7 +106,7 @@ func (b *Reporter) explain(c *snapshot.Detail, st *api.Status, out *api.Explanat
 	}
 	switch {
 	case svc.Lock.Ticket.Elsewhere() && d != nil && isSiteMove(d.Kind) && d.To == svc.Lock.Ticket.Other && d.Outcome == "done":
-		out.Sentence = d.Sentence
+		out.Sentence = SentenceOf(d)
 	case svc.Lock.Ticket.Elsewhere():
 		out.Sentence, d = whyAway(s, svc), nil
 	case out.Service != nil && out.Service.State != api.StateActive && (out.Service.Active != "" || out.Service.Outlook == api.OutlookFailsEverywhere):
@@ -116,7 +116,7 @@ func (b *Reporter) explain(c *snapshot.Detail, st *api.Status, out *api.Explanat
 	case out.Service != nil && out.Service.State != api.StateActive && look.Verdict != "":
 		out.Sentence = look.Verdict
 	case d != nil:
-		out.Sentence = d.Sentence
+		out.Sentence = SentenceOf(d)
 	case svc.LastMove != 0:
 		out.Sentence = fmt.Sprintf("%s was last moved by decision D-%d, which is no longer in the history", svc.Name, svc.LastMove)
 	default:
@@ -226,7 +226,7 @@ func countsFrom(d *state.Decision) string {
 // decision is a decision as the contract shows it.
 func (b *Reporter) decision(s *state.State, d *state.Decision) *api.Decision {
 	out := &api.Decision{ID: api.DecisionID(d.ID), At: api.Stamp(d.At), Service: d.Service, Kind: d.Kind, From: d.From, To: d.To, EpochFrom: uint64(d.EpochFrom), EpochTo: uint64(d.EpochTo),
-		OrderedBy: d.OrderedBy, Reason: d.Reason, Sentence: d.Sentence, Lost: d.Lost, Log: d.Index, LeaseMs: api.Ms(d.Lease())}
+		OrderedBy: d.OrderedBy, Reason: d.Reason, Sentence: SentenceOf(d), Lost: d.Lost, Log: d.Index, LeaseMs: api.Ms(d.Lease())}
 	if spec := s.Compiled(); spec != nil {
 		out.Lost = claim.RecordedLoss(d.Lost, spec.Service(d.Service))
 	}
@@ -295,4 +295,12 @@ func tellAside(s *state.State, d *api.Decision, st *api.Status) {
 	if n > 0 {
 		d.SetAside = fmt.Sprintf("on %s: %s, %s", node, api.Counted(n, "operation"), label)
 	}
+}
+
+// SentenceOf describes a decision. The log records a rollback as an ordinary switchover.
+func SentenceOf(d *state.Decision) string {
+	if move := api.RevertedMove(d.Kind, d.Reason); move != "" && d.EpochTo != d.EpochFrom {
+		return fmt.Sprintf("%s took over from %s because the %s failed and was rolled back", d.To, d.From, move)
+	}
+	return d.Sentence
 }
