@@ -11,6 +11,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/netid/conns"
 )
@@ -80,13 +81,18 @@ func (n *Node) lookAtPorts(ctx context.Context) (clash bool) {
 	return clash
 }
 
-// learnPorts asks the active nodes for the ports of the services, unless they are known.
+// learnPorts asks the active nodes for the ports of the services, unless they are known. Those of a service at the
+// other site come from the last survey.
 func (n *Node) learnPorts(ctx context.Context, all []*hosted) {
 	unsure, served := map[string][]*hosted{}, n.servedElsewhere() // by the node that knows
 	for _, s := range all {
 		was := s.knownPorts()
 		if by, ok := served[s.No]; ok && (was.epoch != by.epoch || n.m.Now().Sub(was.at) >= portsKnown) {
 			unsure[by.node] = append(unsure[by.node], s)
+		} else if v := n.operator.Reporter.Surveyed(s.Name); v.State == api.SiteAway && v.Serving != nil {
+			if l := parseListeners(v.Serving.Listens, v.Serving.ListensUDP); len(l) > 0 {
+				s.ports.Store(&ports{listens: l})
+			}
 		}
 	}
 	for node, those := range unsure {
@@ -96,19 +102,23 @@ func (n *Node) learnPorts(ctx context.Context, all []*hosted) {
 				continue
 			}
 			sv := st.Service(s.Name)
-			p := ports{at: n.m.Now(), epoch: sv.Epoch}
-			for i, text := range slices.Concat(sv.Listens, sv.ListensUDP) {
-				if l, err := conns.ParseListener(text); err == nil {
-					l.UDP = i >= len(sv.Listens)
-					p.listens = append(p.listens, l)
-				}
-			}
+			p := ports{parseListeners(sv.Listens, sv.ListensUDP), n.m.Now(), sv.Epoch}
 			if len(p.listens) == 0 && time.Since(sv.Since.Time) < portsKnown {
 				continue // it has not looked yet
 			}
 			s.ports.Store(&p)
 		}
 	}
+}
+
+func parseListeners(tcp, udp []string) (out []conns.Listener) {
+	for i, text := range slices.Concat(tcp, udp) {
+		if l, err := conns.ParseListener(text); err == nil {
+			l.UDP = i >= len(tcp)
+			out = append(out, l)
+		}
+	}
+	return out
 }
 
 // tenant is another node on which a service is ready, with its epoch.

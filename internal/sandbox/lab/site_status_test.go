@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hanode/hanode/internal/api"
 )
@@ -41,6 +42,29 @@ func (o *office) runsRemedy(want string, hosts ...string) {
 		o.Log(o.sees(host, "hanode status", r.Line(), siteWait))
 	}
 	o.types(r.Node, r.Line()+" --yes")
+}
+
+func TestAPortConflictAtTheSecondSiteEndsProtection(t *testing.T) {
+	o := twoOffices(t)
+	o.linksAndShares()
+	for _, host := range []string{nodeA, nodeB, lyon} {
+		o.types(host, `echo 'use IO::Socket::INET; $s = IO::Socket::INET->new(LocalPort => 7051, Listen => 5) or die; sleep' > /srv/listen.pl`)
+	}
+	o.types(nodeA, changedSpec(`/^service "db"/a process "listener" { start = ["/usr/bin/perl", "/srv/listen.pl"] }`))
+	o.until("lyon has been told the port", siteWait, func() bool {
+		return slices.ContainsFunc(o.sites(lyon).Services, func(v api.SiteService) bool {
+			return v.Serving != nil && strings.Contains(strings.Join(v.Serving.Listens, " "), ":7051")
+		})
+	})
+	o.types(lyon, "hanode wait db --for protected --timeout 90s")
+	o.types(lyon, "setsid perl /srv/listen.pl >/dev/null 2>&1 & echo $! > rival")
+	began := time.Now()
+	o.degradedFor(nodeA, api.ReasonRemoteUnable)
+	t.Log("degraded after", time.Since(began))
+	o.sees(nodeA, "hanode alarm list", "at lyon is not ready", siteWait)
+	t.Log("alarm after", time.Since(began))
+	o.types(lyon, "kill $(cat rival)")
+	o.types(nodeA, "hanode wait db --for protected --timeout 90s")
 }
 
 func TestStatusComparesTheSitesAndReportsARevertedSpecChange(t *testing.T) {
