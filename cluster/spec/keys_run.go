@@ -45,7 +45,7 @@ func processBlock() *Block {
 				Doc:   "When the process is considered ready: when the checks succeed, as soon as it has started, or when it sends READY=1 to NOTIFY_SOCKET.",
 				Level: 3, Scope: PerBlock, field: at(func(p *P) any { return &p.Ready })},
 			{Name: "standby", Type: Word, Default: "cold", Values: []string{"cold", "hot"}, NotWith: []string{"systemd"}, Class: NeedsStop,
-				Doc:   "With hot, the process also runs on the standby and is promoted there without a restart. If a hot process exits, it is usually first restarted on the same node after one second. Set `on_failure { restarts = 0 }` to fail over immediately instead.",
+				Doc:   "With hot, the process also runs on the standby and is promoted there without a restart. If a hot process exits, it is first restarted on the same node after one second. Set `on_failure { restarts = 0 }` to fail over immediately instead.",
 				Level: 3, Scope: PerBlock, field: at(func(p *P) any { return &p.Standby })},
 			{Name: "promote", Type: Argv, Class: NeedsStop, Example: `["/usr/bin/app", "promote"]`, Only: &Cond{"standby", []string{"hot"}},
 				Doc:   "Command that notifies a hot standby process that it has been promoted.",
@@ -186,7 +186,7 @@ func onFailureDone(v any) {
 func onFailureKeys(class Class) []Key {
 	type O = cluster.OnFailure
 	return []Key{
-		{Name: "restarts", Type: Int, Default: 2, Max: 1000, Class: class, Doc: "Maximum number of restarts on the same node in the time window `within`. If it is not set, a hot standby with `promote`, a standby check and no data in hanode fails over first.",
+		{Name: "restarts", Type: Int, Default: 2, Max: 1000, Class: class, Doc: "Maximum number of restarts on the same node in the time window `within`.",
 			Level: 3, Scope: PerBlock, field: at(func(o *O) any { return &o.Restarts })},
 		{Name: "within", Type: Duration, Default: 10 * time.Minute, Min: 1000 * ms, Max: 30 * day, Class: class, Doc: "Time window in which restarts are counted.",
 			Level: 3, Scope: PerBlock, field: at(func(o *O) any { return &o.Within })},

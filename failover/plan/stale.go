@@ -14,22 +14,11 @@ func KeepsOwnState(spec *cluster.ServiceSpec) bool {
 	if spec == nil || spec.Run == "everywhere" || !spec.Hot() {
 		return false
 	}
-	return checksStandby(spec) || promotesOwnData(spec)
-}
-
-// FailsOverFirst reports whether a service skips its restarts in place, unless the spec sets their number. A primary that
-// restarts without its data would overwrite the data of its standby.
-func FailsOverFirst(spec *cluster.ServiceSpec, f cluster.OnFailure) bool {
-	automatic := f.Then == "failover" && len(spec.Nodes) > 1 && spec.Failover != "manual" && len(spec.Approvers) == 0
-	return automatic && KeepsOwnState(spec) && checksStandby(spec) && promotesOwnData(spec)
-}
-
-func checksStandby(spec *cluster.ServiceSpec) bool {
-	return slices.ContainsFunc(spec.Checks, func(k cluster.CheckSpec) bool { return TestsStandby(&k, spec.VIPs) })
-}
-
-func promotesOwnData(spec *cluster.ServiceSpec) bool {
-	return !spec.HasData() && len(spec.Disks) == 0 && slices.ContainsFunc(spec.Processes, func(p cluster.ProcessSpec) bool { return len(p.Promote) > 0 })
+	checked := slices.ContainsFunc(spec.Checks, func(k cluster.CheckSpec) bool { return TestsStandby(&k, spec.VIPs) })
+	if spec.HasData() || len(spec.Disks) > 0 {
+		return checked
+	}
+	return checked || slices.ContainsFunc(spec.Processes, func(p cluster.ProcessSpec) bool { return len(p.Promote) > 0 })
 }
 
 // TestsStandby reports whether a standby is ready only while a check succeeds.

@@ -111,18 +111,13 @@ func (s *Runner) judgeChecks(news string) {
 // onFailureOf is what is to follow on the failure: what the failed check itself says, else what the service says.
 func (s *Runner) onFailureOf(all map[string]agent.Status) cluster.OnFailure {
 	spec := s.Spec()
-	f, check := spec.OnFailure, ""
 	for i := range spec.Checks {
 		c := &spec.Checks[i]
 		if c.OnFailure != nil && all[c.Name].State == agent.StateFailed {
-			f, check = *c.OnFailure, c.Name
-			break
+			return *c.OnFailure
 		}
 	}
-	if f.Restarts > 0 && s.failsOverFirst(f, check) {
-		f.Restarts = 0
-	}
-	return f
+	return spec.OnFailure
 }
 
 // markFailed marks the service as failed because of its checks.

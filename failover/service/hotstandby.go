@@ -5,17 +5,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/cluster/spec"
-	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/failover/supervise"
 )
-
-// failsOverFirst reports whether the restarts of f are skipped. The core then restarts the service only if no standby can take over.
-// check is the name of the check that f belongs to, or "".
-func (s *Runner) failsOverFirst(f cluster.OnFailure, check string) bool {
-	return plan.FailsOverFirst(s.Spec(), f) && s.w.SpecSource != nil && !spec.SetsRestarts(s.w.SpecSource(), s.Name, check)
-}
 
 // WhyStandbyFailed returns why the processes of a hot standby have failed on this node, or "".
 func (s *Runner) WhyStandbyFailed() string {

@@ -40,8 +40,6 @@ type World struct {
 	IsServed  func(cluster.ServiceNo) bool                                  // a node of this site reports that it serves clients; may be nil
 	Barred    func(cluster.ServiceNo) string                                // see decide.Core.Barred
 
-	SpecSource func() []byte // the text of the spec in effect; may be nil
-
 	Event func(state.Event) // adds to the cluster's events, without blocking; may be nil
 
 	Residue     Residue // nil: no service has lasting effects
@@ -190,8 +188,7 @@ func (s *Runner) Discard() {
 func (s *Runner) supervisor(spec *cluster.ServiceSpec) (Supervisor, error) {
 	output := func(process string, line []byte) { s.w.Output(s.Name, process, line) }
 	cfg := supervise.Config{Service: spec.Name, Specs: spec.Processes, OnFailure: spec.OnFailure, Priority: func() int { return s.Spec().Priority }, Group: s.Group, Page: s.Page.File(),
-		Log: s.w.Log, Env: s.w.Env(spec), Hostname: spec.Hostname, Output: output, Events: s.onProcess,
-		FailsOverFirst: func() bool { return s.failsOverFirst(spec.OnFailure, "") }}
+		Log: s.w.Log, Env: s.w.Env(spec), Hostname: spec.Hostname, Output: output, Events: s.onProcess}
 	if s.w.Supervise != nil {
 		return s.w.Supervise(cfg), nil
 	}

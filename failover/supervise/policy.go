@@ -70,8 +70,3 @@ func (l *restartLog) exited(now cluster.Instant) decision {
 
 // reset forgets: an operator started the service anew.
 func (l *restartLog) reset() { l.past = nil }
-
-// SkipsRestarts reports whether a process that has exited in a role is given up although on_failure allows a restart.
-func (c *Config) SkipsRestarts(p *cluster.ProcessSpec, role string) bool {
-	return role == Active && len(p.Promote) > 0 && c.FailsOverFirst != nil && c.FailsOverFirst()
-}

@@ -345,9 +345,6 @@ func (p *proc) exited(r *run, code int, sig syscall.Signal, err error, at cluste
 		return
 	}
 	d := p.restarts.exited(at)
-	if d.Restart && p.s.cfg.SkipsRestarts(&p.spec, p.role) {
-		d = decision{Why: "a restart in place could overwrite the data of a standby"}
-	}
 	d.Why, d.Killed = e.Reason+"; "+d.Why, e.Killed
 	if !d.Restart {
 		p.giveUp(d)

@@ -31,20 +31,3 @@ func TestPromoteIsRepeatedOnlyWhileTheStandbyMayBeStarting(t *testing.T) {
 		})
 	}
 }
-
-func TestOnlyAPromotedProcessSkipsItsRestarts(t *testing.T) {
-	for _, x := range []struct {
-		role    string
-		promote []string
-		want    EventKind
-	}{{Active, []string{"/bin/true"}, GaveUp}, {Standby, []string{"/bin/true"}, Restarting}, {Active, nil, Restarting}} {
-		t.Run("", func(t *testing.T) {
-			p := sh("p", forever)
-			p.Standby, p.Promote = "hot", x.promote
-			w := newWorld(t, func(c *Config) { c.OnFailure.Restarts, c.FailsOverFirst = 2, func() bool { return true } }, p)
-			w.start(x.role)
-			w.kill9(0)
-			w.event(x.want, 1)
-		})
-	}
-}

@@ -73,9 +73,6 @@ type Config struct {
 	Log       *slog.Logger  // nil: none
 	Output    func(process string, line []byte)
 	Events    func(Event)
-
-	// FailsOverFirst reports whether an active process with a promote command is given up at its first exit. It may be nil.
-	FailsOverFirst func() bool
 }
 
 // Supervisor runs the processes of one service.

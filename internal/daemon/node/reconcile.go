@@ -220,7 +220,6 @@ func (n *Node) startService(w wanted) (err error) {
 	}
 	world := n.world()
 	world.IsServed = n.isServed
-	world.SpecSource = func() []byte { return n.m.Snapshot().State().Spec.Source }
 	run, err := n.newRunner(service.Config{No: w.no, Spec: w.spec, PausedChecks: w.paused, Incarnation: n.dir.Inc, Group: g, World: world})
 	if err != nil {
 		return err

@@ -9,17 +9,15 @@ import (
 	"github.com/hanode/hanode/internal/test/bubble"
 )
 
-func TestASelfReplicatingProgramFailsOverBeforeItRestarts(t *testing.T) {
+func TestASelfReplicatingProgramFailsOverAtOnceOnlyWithoutRestarts(t *testing.T) {
 	for _, x := range []struct {
 		name, keys string
 		stale      bool
 		want       string
 	}{
-		{"default", "", false, "b"},
-		{"another key", `on_failure { within = "1m" }`, false, "b"},
-		{"explicit", "on_failure { restarts = 2 }", false, "a"},
-		{"no failover", `on_failure { then = "stop" }`, false, "a"},
-		{"stale standby", "", true, "a"},
+		{"default", "", false, "a"},
+		{"no restarts", "on_failure { restarts = 0 }", false, "b"},
+		{"stale standby", "on_failure { restarts = 0 }", true, "a"},
 	} {
 		for _, fault := range []string{"crash", "hang"} {
 			t.Run(x.name+"/"+fault, func(t *testing.T) {

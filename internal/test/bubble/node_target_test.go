@@ -160,7 +160,7 @@ func TestAPlannedMoveNeedsAFreshPassOfTheReplicationCheck(t *testing.T) {
 
 func TestARestartPutsTheDataOfASelfReplicatingProgramAtRisk(t *testing.T) {
 	bubble.Run(t, func(w *bubble.World) {
-		nodes, _ := startSelfReplicating(w, "on_failure { restarts = 2 }")
+		nodes, _ := startSelfReplicating(w)
 		a, plan := nodes[0], api.Order{Plan: true}
 		changed := strings.Replace(string(a.State().Spec.Source), `["/bin/true"]`, `["/bin/true", "new"]`, 1)
 		const warning = "only what it has saved"

@@ -106,7 +106,7 @@ func (m *Machine) Break(service string) {
 func (m *Machine) Crash(service string) {
 	var s *supervisor
 	m.w.locked(func() { s = m.w.active(service)[0] })
-	if s.OnFailure.Restarts == 0 || s.SkipsRestarts(&s.Specs[0], supervise.Active) {
+	if s.OnFailure.Restarts == 0 {
 		m.Break(service)
 		m.Repair(service)
 		return

@@ -12,7 +12,6 @@ import (
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/claim"
-	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/inventory"
@@ -143,7 +142,7 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 			notes = append(notes, fmt.Sprintf("an automatic site failover of %s can lose about %v of writes in addition to max_loss (%v), "+
 				"because an image caches writes that were not fsynced", s.Name, s.ImageCache(), s.MaxLoss))
 		}
-		if s := &next.Services[i]; spec.Touched(changes, s.Name) && claim.ReplicatesItself(s) && restartsInPlace(s, r.Text) {
+		if s := &next.Services[i]; claim.ReplicatesItself(s) && s.OnFailure.Restarts > 0 && spec.Touched(changes, s.Name) {
 			notes = append(notes, "after a crash, "+s.Name+" is restarted in place, which can overwrite the data of its standby. "+
 				"Unless it saves every write to disk, set restarts = 0 in its on_failure block")
 		}
@@ -193,11 +192,6 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 		return nil, commit.NotYet(err, api.DecisionID(o.Decision))
 	}
 	return &api.Outcome{Text: moves.WithNotes(fmt.Sprintf("spec version %d is in effect", o.Version), append(notes, unconfirmed...)...), Spec: o.Version, Decision: api.DecisionID(o.Decision), Problems: placed(file, written, warnings, "warning"), Next: []string{"hanode status"}}, nil
-}
-
-// restartsInPlace reports whether a crashed service is restarted even if a standby is ready.
-func restartsInPlace(s *cluster.ServiceSpec, text string) bool {
-	return s.OnFailure.Restarts > 0 && (!plan.FailsOverFirst(s, s.OnFailure) || spec.SetsRestarts([]byte(text), s.Name, ""))
 }
 
 // inForce is what a new spec is compared with.
