@@ -188,7 +188,7 @@ func (s *State) level(index uint64, c *Command) (Outcome, bool) {
 	}
 	for i := range s.Guests {
 		if g := &s.Guests[i]; g.Level < want && g.Inc != 0 {
-			return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("%s at site %s runs version %s, which supports only feature level %d; upgrade it first, or run hanode site remove %s", g.Name, g.Site, g.Version, g.Level, g.Site)}, true
+			return Outcome{Result: lock.Conflict, Text: fmt.Sprintf("%s at site %s runs version %s, which supports only feature level %d; upgrade it first, or unlink that site if it is permanently lost (see hanode site --help)", g.Name, g.Site, g.Version, g.Level)}, true
 		}
 	}
 	if want > s.FeatureLevel {

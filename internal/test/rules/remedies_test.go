@@ -32,10 +32,6 @@ var plainRemedies = map[string]int{
 	"replication/memory":  1,
 	"replication/server":  1,
 	"replication/tree":    3,
-
-	// Not exempt, and still to be removed.
-	"cluster/state": 1,
-	"failover/plan": 1,
 }
 
 func TestDestructiveRemediesAreTyped(t *testing.T) {
