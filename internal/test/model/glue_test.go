@@ -48,6 +48,8 @@ type faults struct {
 	noGateShutOnStart   bool // a restarted daemon leaves its predecessor's gates open
 	restickOnTimeout    bool // relies on sticky again when its end's proposal timed out
 	unstickStaysPushed  bool // proposes the end of sticky while its gates are still open by sticky
+	unstickBeforeShut   bool // a fenced holder ends the sticky state before its gates have closed
+	unstickThoughAlone  bool // a released holder ends the sticky state although it has continued alone
 	stickyWithoutQuorum bool // a restarted daemon serves while sticky
 	ttlAlone            bool // a member raises its TTL by itself
 	grantUnjoined       bool // the leader grants to a run whose Join is not committed

@@ -51,6 +51,19 @@ func (b *bench) stickySteps(w *world, m int) {
 	}
 }
 
+// unstickAfterRelease lets a holder that has released its service end the sticky state, whatever its reason (decide.unstickForStandby).
+func (b *bench) unstickAfterRelease(w *world, m int) {
+	x, r := &w.m[m], w.sees(m)
+	released := x.phase == uint8(lease.Released) || x.closing && b.c.code.unstickBeforeShut
+	if !released || !r.sticky || int(r.holder) != m || r.inc != x.inc || r.epoch != x.epoch || x.data.alone != 0 && !b.c.code.unstickThoughAlone {
+		return
+	}
+	b.try(w, action{k: doUnstick, a: uint8(m)}, func(n *world) bool {
+		n.off, n.offAlone = [2]uint8{r.epoch, r.gen}, false
+		return true
+	})
+}
+
 // commit lets the log take a command.
 func (b *bench) commit(w *world, a action, f func(s *lock.Service, g *lock.Group) lock.Result, after func(n *world)) {
 	if int(w.n) > b.c.lag {

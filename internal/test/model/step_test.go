@@ -307,6 +307,7 @@ func (b *bench) holderSteps(w *world, m int) {
 		}
 	}
 	if !x.renews() {
+		b.unstickAfterRelease(w, m)
 		return
 	}
 	if !c.timeless {

@@ -112,6 +112,7 @@ var stickyVariants = []variant{
 		c.code.unstickStaysPushed = true
 		c.code.fresh = func(h *lease.Holder, now cluster.Instant) cluster.Instant { return now.Add(h.TTL) }
 	}, two},
+	{"Unsticky by a fenced holder whose gates are still open", aSticky, func(c *config) { c.code.unstickBeforeShut = true }, two},
 	{"a Grant to another node while sticky", aSticky, func(c *config) {
 		c.code.grant = func(s *lock.Service, g *lock.Group, cmd lock.Grant) lock.Result {
 			was := s.Sticky
