@@ -59,3 +59,10 @@ func TestSeveralBlocksAreReplacedAtOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestBlocksDoesNotParseWhatCouldOverflowTheStack(t *testing.T) {
+	nested := strings.Repeat("(", maxDepth) + "1" + strings.Repeat(")", maxDepth)
+	if got := Blocks(`service "db" { load = ` + nested + " }\n"); len(got) > 0 {
+		t.Error(got)
+	}
+}

@@ -53,7 +53,11 @@ func WithBlocks(src string, blocks ...ServiceText) string {
 
 // serviceBlocks tolerates syntax errors, because apply adds blocks to a file before it validates it.
 func serviceBlocks(src string) (blocks []*hclsyntax.Block) {
-	f, _ := hclsyntax.ParseConfig([]byte(src), "", hcl.InitialPos)
+	d := &decoder{journal: newJournal("", nil), src: []byte(src), pos: map[string]hcl.Range{}}
+	if !d.acceptable() {
+		return nil
+	}
+	f, _ := hclsyntax.ParseConfig(d.src, "", hcl.InitialPos)
 	end := 0
 	for _, b := range f.Body.(*hclsyntax.Body).Blocks {
 		if at := b.Range(); b.Type == "service" && len(b.Labels) == 1 && end <= at.Start.Byte && at.CanSliceBytes(f.Bytes) {
