@@ -190,7 +190,7 @@ func (v *View) Proposal(s *Service) string {
 		n := &trial.Others[i]
 		from := trial.Member(n.Active)
 		if from == nil || n.Facts == nil || n.Name == s.Name || n.Active != v.Others[i].Active || !slices.Contains(s.Spec.Nodes, from.Name) ||
-			n.Facts.Lock.Held || n.Spec.Load == 0 && !apart(s.Spec, n.Spec) {
+			n.Facts.Lock.Held || n.Spec.Load == 0 && !Apart(s.Spec, n.Spec) {
 			continue
 		}
 		if v.trials++; v.trials > maxTrials {

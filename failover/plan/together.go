@@ -57,7 +57,7 @@ func (v *View) together(s *Service, m *Member) string {
 	}
 	for i := range v.Others {
 		n := &v.Others[i]
-		if n.Name != s.Name && n.on(m) && apart(s.Spec, n.Spec) && n.Spec.Priority >= s.Spec.Priority {
+		if n.Name != s.Name && n.on(m) && Apart(s.Spec, n.Spec) && n.Spec.Priority >= s.Spec.Priority {
 			return fmt.Sprintf("%s is running %s, which must not share a node with %s", m.Name, n.Name, s.Name)
 		}
 	}
@@ -108,7 +108,8 @@ func (n *Neighbour) waitsForAnother() bool {
 // on says whether the service takes a node's room: it is there, or on its way.
 func (n *Neighbour) on(m *Member) bool { return n.Active == m.No || n.Coming == m.No }
 
-func apart(a, b *cluster.ServiceSpec) bool {
+// Apart reports whether two services must not be active on the same node.
+func Apart(a, b *cluster.ServiceSpec) bool {
 	return slices.Contains(a.Apart, b.Name) || slices.Contains(b.Apart, a.Name)
 }
 
@@ -179,7 +180,7 @@ func (v *View) clash(s *Service, m *Member) string {
 	}
 	for i := range v.Others {
 		n := &v.Others[i]
-		if n.Name != s.Name && n.on(m) && apart(s.Spec, n.Spec) && (n.Spec.Priority > s.Spec.Priority || n.Spec.Priority == s.Spec.Priority && n.Name < s.Name) {
+		if n.Name != s.Name && n.on(m) && Apart(s.Spec, n.Spec) && (n.Spec.Priority > s.Spec.Priority || n.Spec.Priority == s.Spec.Priority && n.Name < s.Name) {
 			return fmt.Sprintf("%s is active on %s and must not share a node with %s", n.Name, m.Name, s.Name)
 		}
 	}

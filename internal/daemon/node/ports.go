@@ -11,6 +11,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/netid/conns"
@@ -74,11 +75,25 @@ func (n *Node) lookAtPorts(ctx context.Context) (clash bool) {
 			}
 		} else {
 			why := taken(was.listens, others)
+			if why != "" {
+				why = taken(was.listens, n.withoutApart(s, others))
+			}
 			s.Needs.SetTaken(why)
 			clash = clash || why != ""
 		}
 	}
 	return clash
+}
+
+// withoutApart removes the listeners of the services that never share a node with s.
+func (n *Node) withoutApart(s *hosted, all []conns.Listener) []conns.Listener {
+	for _, other := range n.list() {
+		if plan.Apart(s.Spec(), other.Spec()) && !other.Spec().Hot() {
+			cgroups := other.CgroupIDs()
+			all = slices.DeleteFunc(all, func(l conns.Listener) bool { return cgroups[l.Cgroup] })
+		}
+	}
+	return all
 }
 
 // learnPorts asks the active nodes for the ports of the services, unless they are known. Those of a service at the

@@ -60,3 +60,32 @@ func TestPortsInTheConfiguredEphemeralRangeAreNotNeeded(t *testing.T) {
 		return nil
 	})
 }
+
+func TestPortsOfAServiceThatIsKeptApartAreNoConflict(t *testing.T) {
+	const address = "127.0.9.52:8081"
+	r, tr := &rig{T: t}, newTrio(t)
+	if tr.a.root.Report().Mode == "processes" {
+		t.Skip("needs cgroup v2")
+	}
+	self, err := os.Executable()
+	r.must(err)
+	block := func(name, keys string) string {
+		return fmt.Sprintf("service %q {\n nodes = [\"a\"]\n %s\n process \"p\" {\n start = [%q, %q, %q]\n ready = \"started\"\n }\n}\n",
+			name, keys, self, listenSubcommand, address)
+	}
+	running := block("running", "")
+	tr.applyText(running)
+	eventually(t, "the first service is active", func() bool { return tr.a.byNo(1) != nil && tr.a.byNo(1).IsActive() })
+	tr.applyText(running + block("apart", `apart = ["running"]`) + block("other", `requires = ["apart"]`))
+	eventually(t, "the port is a conflict for the other service", func() bool {
+		for _, name := range []string{"apart", "other"} {
+			s := tr.a.byName(name)
+			if s == nil {
+				return false
+			}
+			s.ports.Store(&ports{listens: parseListeners([]string{address}, nil)})
+		}
+		return tr.a.lookAtPorts(t.Context()) && strings.Contains(tr.a.byName("other").WhyUnready(), "port 8081")
+	})
+	r.equal("the obstacle", tr.a.byName("apart").WhyUnready(), "")
+}
