@@ -53,6 +53,8 @@ func (s *assessment) whyNothing() string {
 		return fmt.Sprintf("no usable data for %s is discarded", a.Service)
 	case len(a.Proof) == 0:
 		return fmt.Sprintf("no data for %s is affected", a.Service)
+	case len(s.inferred) > 0 && s.act.Promotion:
+		return fmt.Sprintf("the current data for %s is on %s (%s will be checked for divergent writes later)", a.Service, list(a.Proof), list(a.Unexamined))
 	case len(s.inferred) > 0:
 		return fmt.Sprintf("the current data for %s is on %s", a.Service, list(a.Proof))
 	}
