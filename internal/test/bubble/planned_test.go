@@ -23,6 +23,7 @@ func TestAnApplyThatAddsRequiresIsAPlannedMove(t *testing.T) {
 		a.Apply(spec(""))
 		time.Sleep(5 * time.Second)
 		mentions(w, w.RunsOn("app")+w.RunsOn("web"), "bb")
+		mentions(w, bubble.Do(a, api.OpApply, api.ApplyRequest{Order: api.Order{Plan: true}, Text: w.Spec(spec(`"db"`))}).Plan.Changes, "Class:live")
 		bubble.Do(a, api.OpApply, api.ApplyRequest{Text: w.Spec(spec(`"db"`))})
 		mentions(w, w.RunsOn("app")+w.RunsOn("web"), "aa")
 		time.Sleep(5 * time.Second)
