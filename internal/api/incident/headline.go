@@ -534,6 +534,9 @@ func (r *reading) degraded() *api.Headline {
 			if reason == api.ReasonStandbyBehind && first.HasAsyncStandby() {
 				h.Title = "Replication of " + services(r.named((*api.Service).HasAsyncStandby)) + " is asynchronous, so there is no automatic failover."
 			}
+			if reason == api.ReasonRemoteUnable && r.IsStandbySite() {
+				h.Title = "This site cannot take over " + services(r.withReason(reason)) + "."
+			}
 			if reason == api.ReasonQuorumAtRisk {
 				h.Title = sentences(r.quorumRisk(), h.Title)
 			}

@@ -55,3 +55,9 @@ func TestTheTimelineHasTheMoveOfAnOperator(t *testing.T) {
 func TestALongEstimateIsTruncatedLikeOtherDurations(t *testing.T) {
 	equal(t, "outage", Outage(api.IncidentService{OutageMs: api.Ms(35700 * time.Millisecond)}), "about 35 s")
 }
+
+func TestAStandbySiteDoesNotBlameTheOtherSiteForItsOwnFault(t *testing.T) {
+	r := reading{Status: &api.Status{Services: []api.Service{
+		{Name: "db", State: api.StateAway, Protection: api.Degraded, ProtectionReasons: []string{api.ReasonRemoteUnable}}}}}
+	equal(t, "title", r.degraded().Title, "This site cannot take over db.")
+}
