@@ -30,6 +30,13 @@ func (t *Tracker) noteEnabled(s *api.Status) {
 	}
 }
 
+// NoteRun takes a new run of a node's daemon. If an earlier run was up together with this daemon, the nodes were not all down at once.
+func (t *Tracker) NoteRun(nodeID string, run uint64) {
+	if before := t.runs[nodeID]; before != 0 && before != run {
+		t.interrupted = nil
+	}
+}
+
 // Joined takes a member that was admitted after this daemon started. Once that is true of all nodes, and this daemon
 // had not been shut down, it records an incident for the services whose outage is not part of another.
 func (t *Tracker) Joined(member string, nodes []string, started, now time.Time) {

@@ -284,11 +284,11 @@ func (t *Tracker) observeRestarts(s *api.Status, runs map[string]uint64) {
 		if run == 0 || run == before {
 			continue
 		}
+		if m.Role == "node" {
+			t.NoteRun(m.NodeID, run)
+		}
 		if t.runs[m.NodeID] = run; before == 0 {
 			continue
-		}
-		if m.Role == "node" { // its previous run was up together with this one
-			t.interrupted = nil
 		}
 		r := t.recent(memberCause(m), m.Name, now, sameFault)
 		graceful := m.StoppedRun >= before

@@ -87,8 +87,13 @@ func (in *Incidents) Joined(st *state.State, cmd *state.Command) {
 			nodes = append(nodes, n.Name)
 		}
 	}
-	name, now := m.Name, time.Now()
-	in.enqueue(func(t *incident.Tracker) { t.Joined(name, nodes, in.started, now) })
+	name, id, run, isNode, now := m.Name, m.ID.String(), uint64(cmd.Join.Inc), m.Role == cluster.RoleNode, time.Now()
+	in.enqueue(func(t *incident.Tracker) {
+		if isNode { // the next status may come too late
+			t.NoteRun(id, run)
+		}
+		t.Joined(name, nodes, in.started, now)
+	})
 }
 
 // Ready queues the result of a move. It may be called on the loop.

@@ -92,3 +92,17 @@ func TestTheLastActiveNodeComesBeforeALossySwitchover(t *testing.T) {
 		e.awaitStatus(e.b, "services[db].remedy.command=--accept-loss", "services[db].remedy.text~First try to start a")
 	})
 }
+
+func TestARestartAfterTheCrashOfAnotherNodeIsNoPowerLossOfAll(t *testing.T) {
+	scenario(t, steps{db()}, func(e *env) {
+		time.Sleep(5 * time.Second)
+		e.Kill(e.b)
+		e.b.Start()
+		time.Sleep(10 * time.Second)
+		bubble.Do(e.a, api.OpDrain, api.MemberRequest{Name: "a"})
+		e.a.Stop()
+		e.a.Start()
+		time.Sleep(5 * time.Second)
+		expect(e, e.b, api.OpIncidents, api.IncidentQuery{Local: true}, "!title~All nodes")
+	})
+}
