@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/sandbox/sim"
 	"github.com/hanode/hanode/internal/test/bubble"
 )
 
@@ -93,6 +94,11 @@ func TestAStartThatFailsAfterAFailoverEndsProtection(t *testing.T) {
 		awaitActive(w, "a")
 		time.Sleep(7 * time.Second)
 		wantDegraded(w, a, "db", "start-failed", "exit status 1")
+		played, err := sim.Play(w.Context(), bubble.Do(a, api.OpSimulationInput, api.SimulationRequest{}), sim.PlayOptions{Events: "a dies", Runs: 1})
+		w.Must(err)
+		if o := played.Services[0].Outcomes[0]; !o.Unhealthy {
+			w.Errorf("simulate does not warn: %+v", o)
+		}
 
 		b.Repair("db")
 		a.Break("db") // a service that has served did not fail to start

@@ -35,8 +35,10 @@ func (b *Handlers) SimulationInput(_ context.Context, r api.SimulationRequest) (
 		}
 	}
 	st.Decisions, st.Events, st.Specs, st.Spec.Source, st.Operators = nil, nil, nil, nil, nil
-	for _, d := range c.State().Decisions { // an automatic failback depends on how the earlier ones ended
-		if sv := st.Compiled().Service(d.Service); sv != nil && sv.Failback == "automatic" {
+	// An automatic failback depends on how the earlier ones ended, and the choice of a standby on failed starts.
+	failedStarts := c.State().FailedStarts()
+	for _, d := range c.State().Decisions {
+		if sv := st.Compiled().Service(d.Service); sv != nil && (sv.Failback == "automatic" || failedStarts[sv.Name] != 0) {
 			d.Seen, d.Steps = nil, nil
 			st.Decisions = append(st.Decisions, d)
 		}
