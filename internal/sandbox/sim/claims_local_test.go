@@ -16,6 +16,7 @@ import (
 	"github.com/hanode/hanode/internal/daemon/data"
 	"github.com/hanode/hanode/internal/daemon/local"
 	wan "github.com/hanode/hanode/internal/daemon/site"
+	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/loss"
 	"github.com/hanode/hanode/replication/server"
 )
@@ -95,7 +96,7 @@ func (r localReplica) Leads() (yes bool) {
 
 func (r localReplica) Status() (st server.Status, _ time.Duration, _ string) {
 	r.n.read(func() {
-		if st.Role, st.Pos = "standby", r.v.last(); r.v.leads != 0 {
+		if st.Role, st.Pos = "standby", r.v.position(); r.v.leads != 0 {
 			st.Role = "active"
 			for _, g := range r.n.m.core.State().Guests {
 				lag := r.n.s.d.named(g.Name).lag(r.service)
@@ -110,7 +111,7 @@ func (m *machine) lag(service string) time.Duration { return time.Duration(m.w.t
 
 func (r localReplica) Standing(context.Context) (s data.Standing) {
 	r.n.read(func() {
-		s.Pos, s.Age, s.AgeKnown = r.v.last(), r.n.m.lag(r.service), r.n.m.fedAt[r.service] != 0
+		s.Pos, s.Age, s.AgeKnown = r.v.position(), r.n.m.lag(r.service), r.n.m.fedAt[r.service] != 0
 		s.Following = s.Age < 2*machineTick
 		if s.Fed = s.Following; r.v.fs.failed {
 			s = data.Standing{WhyNot: "I/O error"}
@@ -128,16 +129,31 @@ func (r localReplica) Replica(context.Context) loss.Replica {
 		if v.fs.failed {
 			return
 		}
-		out = loss.Replica{Reachable: true, HasData: len(v.ops) > 0, Consistent: true, Origin: "origin", Position: v.last(), JournalFrom: 1, Active: v.leads != 0}
+		out = loss.Replica{Reachable: true, HasData: len(v.ops) > 0, Consistent: true, Origin: "origin", JournalFrom: 1, Active: v.leads != 0}
 		out.Following = m.lag(r.service) < 2*machineTick || slices.ContainsFunc(m.w.hosts, func(h *host) bool {
 			s := h.volume(v.no).conns[no(m.i)]
 			return h.up && s != nil && s.open && !s.dead
 		})
-		for _, o := range v.ops {
-			out.History = out.History.Add(o.pos)
-		}
+		out.History, out.Position = v.journal()
 	})
 	return out
+}
+
+// journal numbers the writes as a real journal does, in which each turn begins with a mark that is no write.
+func (v *volume) journal() (h replication.History, last cluster.Position) {
+	for _, o := range v.ops {
+		if o.pos.Epoch != last.Epoch || o.pos.Gen != last.Gen {
+			last = cluster.Position{Epoch: o.pos.Epoch, Gen: o.pos.Gen, Seq: last.Seq + 1}
+			h = h.Add(last)
+		}
+		last.Seq++
+	}
+	return h, last
+}
+
+func (v *volume) position() cluster.Position {
+	_, last := v.journal()
+	return last
 }
 
 func (r localReplica) Near(ctx context.Context, node string, _ time.Duration) error {
@@ -148,7 +164,7 @@ func (r localReplica) HandTo(node string) func() (cluster.Position, error) {
 	return func() (last cluster.Position, err error) {
 		err = errNotHandedOver
 		r.n.read(func() {
-			if last = r.v.last(); r.v.drained && r.n.s.d.named(node).replica(r.service).last() == last {
+			if last = r.v.position(); r.v.drained && r.n.s.d.named(node).replica(r.service).position() == last {
 				err = nil
 			}
 		})
