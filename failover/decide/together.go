@@ -44,7 +44,7 @@ func (c *Core) neighbours(view *plan.View) {
 			n.Active = h.Node
 		}
 		if v.move != nil {
-			n.Coming = v.move.coord.To.Node
+			n.Coming = c.reserved(v)
 		} else if v.order != nil { // so that the services of a drained node do not all choose the same target
 			n.Coming = v.order.to
 		} else {
@@ -61,6 +61,16 @@ func (c *Core) neighbours(view *plan.View) {
 			view.Capacity[view.Members[i].No] = node.Capacity
 		}
 	}
+}
+
+// reserved returns the node on which a pending move takes precedence over other services, or 0. After fencing has failed, the move
+// may wait indefinitely, and must not keep them down.
+func (c *Core) reserved(v *service) cluster.MemberNo {
+	l, to := &c.rec(v).Lock, v.move.coord.To.Node
+	if m := c.st.Member(l.Unclean.Node); m != nil && m.Fencing.Failures > 0 && l.AwaitsFence(to) {
+		return 0
+	}
+	return to
 }
 
 // inOrder are the services in the order in which the leader decides: those of the highest priority first, so that they get what room there is.
@@ -82,6 +92,9 @@ func (c *Core) inOrder() []*service {
 // clashLasts is how long a service must be in the way of others before it goes: a beat or two may be on their way.
 const clashLasts = 500 * time.Millisecond
 
+// resyncGrace replaces clashLasts while the replica with which a service could follow a required one is catching up.
+const resyncGrace = 5 * time.Second
+
 // giveWay lets a service go that may not stay where it is because of the others.
 func (c *Core) giveWay(view *plan.View, v *service) bool {
 	to, why := view.GiveWay(c.facts(v))
@@ -92,7 +105,7 @@ func (c *Core) giveWay(view *plan.View, v *service) bool {
 	if v.clash == 0 {
 		v.clash = c.now
 	}
-	if c.now.Sub(v.clash) < clashLasts {
+	if waited := c.now.Sub(v.clash); waited < clashLasts || to == nil && waited < resyncGrace && view.FollowsAfterResync(c.facts(v)) {
 		return false
 	}
 	v.clash = 0
@@ -158,10 +171,11 @@ func (c *Core) applyThatJoined(s, required *state.Service) *state.Decision {
 }
 
 // coming notes a move that has just begun, for the decisions on the others.
-func coming(view *plan.View, name string, v *service) {
+func (c *Core) coming(view *plan.View, v *service) {
+	name := c.name(v)
 	for i := range view.Others {
 		if n := &view.Others[i]; n.Name == name && v.move != nil {
-			n.Coming = v.move.coord.To.Node
+			n.Coming = c.reserved(v)
 		} else if n.Name == name && v.data.awaited != 0 {
 			n.Coming = v.data.awaited
 		}

@@ -55,13 +55,34 @@ func (v *View) together(s *Service, m *Member) string {
 			return fmt.Sprintf("%s cannot run %[3]s because the required service %[2]s is not active there", m.Name, name, s.Name)
 		}
 	}
+	// A start that will probably fail is not worth stopping a service without which the next attempt cannot begin.
+	precedes := func(n *Neighbour) bool {
+		return n.Spec.Priority >= s.Spec.Priority || s.Reports[m.No].Unhealthy && slices.Contains(v.prerequisites(s.Spec), n.Name)
+	}
 	for i := range v.Others {
 		n := &v.Others[i]
-		if n.Name != s.Name && n.on(m) && Apart(s.Spec, n.Spec) && n.Spec.Priority >= s.Spec.Priority {
+		if n.Name != s.Name && n.on(m) && Apart(s.Spec, n.Spec) && precedes(n) {
 			return fmt.Sprintf("%s is running %s, which must not share a node with %s", m.Name, n.Name, s.Name)
 		}
 	}
-	return v.full(s, m)
+	// It must not displace a service that it requires, and so cannot displace those that outrank that one.
+	required := v.requiredBy(s.Spec, nil)
+	return v.full(s, m, func(n *Neighbour) bool {
+		return precedes(n) ||
+			slices.ContainsFunc(required, func(r *Neighbour) bool {
+				return r == n || r.on(m) && r.Spec.Load > 0 && n.Spec.Priority > r.Spec.Priority
+			})
+	})
+}
+
+// requiredBy adds to all the services that one requires, directly or not.
+func (v *View) requiredBy(spec *cluster.ServiceSpec, all []*Neighbour) []*Neighbour {
+	for _, name := range spec.Requires {
+		if n := v.neighbour(name); n != nil && !slices.Contains(all, n) {
+			all = v.requiredBy(n.Spec, append(all, n))
+		}
+	}
+	return all
 }
 
 // requiredHere returns a chain of services, each required by the one before, that keeps s on this node.
@@ -113,13 +134,13 @@ func Apart(a, b *cluster.ServiceSpec) bool {
 	return slices.Contains(a.Apart, b.Name) || slices.Contains(b.Apart, a.Name)
 }
 
-// full says whether what a node carries and this service may not do without leaves no room for it.
-func (v *View) full(s *Service, m *Member) string {
+// full returns why a service does not fit on a node next to the services that take precedence, or "".
+func (v *View) full(s *Service, m *Member, precedes func(*Neighbour) bool) string {
 	if s.Spec.Load == 0 {
 		return ""
 	}
 	competes := func(n *Neighbour) bool {
-		return n.on(m) && n.Spec.Load > 0 && n.Spec.Priority >= s.Spec.Priority && n.Name != s.Name
+		return n.on(m) && n.Spec.Load > 0 && n.Name != s.Name && precedes(n)
 	}
 	capacity, used := v.capacity(m), 0
 	for i := range v.Others {
@@ -155,6 +176,18 @@ func (v *View) GiveWay(s *Service) (to *Member, why string) {
 	return v.other(s.unstuck()), why
 }
 
+// FollowsAfterResync reports whether a required service has moved to a node whose replica of s can still catch up. That needs an active node.
+// It is false if a service that must be apart from s has arrived here.
+func (v *View) FollowsAfterResync(s *Service) bool {
+	if NeverInSync(s.Spec) || slices.ContainsFunc(v.Others, func(n Neighbour) bool { return n.on(v.Member(v.Self)) && Apart(s.Spec, n.Spec) }) {
+		return false
+	}
+	return slices.ContainsFunc(v.requiredBy(s.Spec, nil), func(n *Neighbour) bool {
+		m := v.Member(n.Active)
+		return m != nil && s.Lock.MayHold(v.Group, lock.Holder{Node: m.No, Inc: m.Inc}) == lock.NotInSync
+	})
+}
+
 // GivesWayAs is the kind of the move after GiveWay. A service that is only an address has not failed itself, so it follows
 // the services that it requires without using up its failover limit.
 func (s *Service) GivesWayAs() string {
@@ -184,12 +217,5 @@ func (v *View) clash(s *Service, m *Member) string {
 			return fmt.Sprintf("%s is active on %s and must not share a node with %s", n.Name, m.Name, s.Name)
 		}
 	}
-	if s.Spec.Load == 0 {
-		return ""
-	}
-	worth := *s.Spec
-	worth.Priority++ // only what is worth more drives it away
-	above := *s
-	above.Spec = &worth
-	return v.full(&above, m)
+	return v.full(s, m, func(n *Neighbour) bool { return n.Spec.Priority > s.Spec.Priority })
 }
