@@ -224,6 +224,19 @@ func (s Views) WhyNotOn(u Unit, heirs []*api.SiteCopy) string {
 	return ""
 }
 
+// Fits reports whether a service could run on its heir. For a member of a group, it reports whether the whole group fits at that site.
+func (s Views) Fits(sv *snapshot.Shared, heir *api.SiteCopy) bool {
+	if sv.Group == "" {
+		return s.WhyNotOn(Unit{sv}, []*api.SiteCopy{heir}) == ""
+	}
+	for _, a := range s.destinationAt(sv.Other).place(func(o *cluster.ServiceSpec) bool { return o.Group == sv.Group }) {
+		if a.WhyNot != "" {
+			return false
+		}
+	}
+	return true
+}
+
 // WhyNotTogether returns a site at which the given services could not all run after they moved, and the reason.
 // Replicas that are still being copied count as usable, because a planned move waits for them.
 func (s Views) WhyNotTogether(moving Unit) (site, why string) {

@@ -33,7 +33,7 @@ func wayForward(s survey.Views, sv *snapshot.Shared) *api.Remedy {
 	remote, local := s.Best(sv, s.UsableSpares(sv)), survey.Newest(s.UsableAt(sv.Holder, sv.Name))
 	lossless := remote != nil && s.Complete(sv, remote)
 	mayForce := local != nil && (!l.LastActiveUp || l.LastActive == local.Node)
-	mayMove := remote != nil && (sv.Group != "" || s.WhyNotOn(survey.Unit{sv}, []*api.SiteCopy{remote}) == "") && (!l.Sticky || l.LastActiveUp || l.LastActive == "")
+	mayMove := remote != nil && s.Fits(sv, remote) && (!l.Sticky || l.LastActiveUp || l.LastActive == "")
 	move := api.SiteMoveRequest{Service: sv.Name, To: sv.Other, AcceptLoss: !lossless}
 	if mayForce && (!mayMove || !lossless && preferable(local, remote)) {
 		return cmp.Or(unbarFirst(s, sv, local), remedyOn(local, true, admit.ForceCommand(sv.Name, local.Node, l.LastActive)))

@@ -290,10 +290,11 @@ func outlookOf(s survey.Views, sv *snapshot.Shared, peerSilent time.Duration) ap
 	if len(s.NodesAt(sv.Holder)) == 0 { // max_loss does not count the time since the holder fell silent
 		lag -= peerSilent
 	}
+	tooOld := sv.Failover == "automatic" && out.NotAutomatic == "" && (out.LossMs < 0 || lag > sv.Spec.MaxLoss)
 	switch order := fmt.Sprintf("down until \"%s\" at %s", api.OpSiteFailover.Command(api.SiteMoveRequest{Service: sv.Unit()}), sv.Other); {
 	case len(s.NodesAt(sv.Other)) == 0:
 		out.Outlook, out.IfLost = api.OutlookUnknown, "unknown, because "+sv.Other+" is unreachable"
-	case sv.State == api.SiteAway && sv.Isolated && (heir == nil || heir.Unplaced != ""):
+	case sv.State == api.SiteAway && sv.Isolated && (heir == nil || heir.Unplaced != "" || tooOld):
 		out.Outlook, out.IfLost = api.OutlookUnknown, unknownIfIsolated+sv.Other
 	case heir == nil:
 		out.Outlook, out.IfLost = api.OutlookDown, "DOWN, because no node at "+sv.Other+" can take over"
@@ -304,7 +305,7 @@ func outlookOf(s survey.Views, sv *snapshot.Shared, peerSilent time.Duration) ap
 		out.Outlook, out.IfLost = api.OutlookUnknown, unknownIfIsolated+sv.Holder
 	case sv.Failover != "automatic" || out.NotAutomatic != "":
 		out.Outlook, out.IfLost = api.OutlookManual, order
-	case out.LossMs < 0 || lag > sv.Spec.MaxLoss:
+	case tooOld:
 		out.Outlook, out.IfLost = api.OutlookManual, fmt.Sprintf("more than max_loss = %v could be lost, so it is %s", sv.Spec.MaxLoss, order)
 	default:
 		out.Outlook, out.IfLost = api.OutlookFailover, fmt.Sprintf("automatic failover to %s after %v", sv.Other, sv.Spec.TicketTime())
