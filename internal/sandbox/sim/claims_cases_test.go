@@ -3,8 +3,10 @@ package sim
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/failover/decide"
@@ -49,6 +51,16 @@ func TestClaimsInRareStates(t *testing.T) {
 		{"an isolated node forecasts from an outdated ticket", "a b w/x", db("volume", "a b", withRemote+withSiteFailover), "wan a, isolate a, wan a, ask a", "status on a"},
 		{"a pinned service is displaced", "a b w", db("volume", "a b", "priority = 90", service("web", "cold", "b a", `apart = ["db"]`)), "pause a, switchover a web, kill w, lapse a, start w, resume a", "db active b"},
 		{"a failover would displace a forced service", "a b w", db("volume", "a b", "priority = 90", service("web", "cold", "b a", `apart = ["db"]`)), "pause a, switchover a web, kill w, restart a, start w, resume a", "web runs on [a]"},
+		{"a service would displace one that it requires", "a b w", db("volume", "a b", "load = 60\npriority = 90", service("web", "cold", "a", "load = 60\n"+requires)), "lead a", "db active a"},
+		{"a confirmed failover would displace a required service", "a b w", db("cold", "a b", "load = 60\npriority = 90", service("web", "volume", "a b", "load = 60\n"+requires+"\n"+manual)), "lead a", "db active a"},
+		{"a failover that cannot fence competes for a node", "a b w", db("cold", "a b", "load = 60\npriority = 90", service("web", "fenced", "b a", "load = 60")), "lead a, fence a, kill b", "db active a"},
+		{"a required service moves before a replica has caught up", "a b w", db("cold", "a b", "", service("web", "volume", "a b", requires)), "kill b, break a db, resync b", "web runs on [b]"},
+		{"a replica does not catch up with a required service", "a b w", db("cold", "a b", "", service("web", "volume", "a b", requires)), "kill b, break a db, slow b, start b", "web runs on []"},
+		{"a power loss takes the only write of a generation", "a b w", db("volume", "b a", ""), "kill w, unsynced b, start b, keep b", "db failed"},
+		{"a broken service would displace an earlier one", "a b w", db("cold", "b a", "load = 60\npriority = 90", service("web", "cold", "a b", "load = 60\n"+`after = ["db"]`)), "break b web, kill a", "db active b"},
+		{"a node returns just before the leader's cold start ends", "a b w", db("fenced", "a b", ""), "lead b, fence a, kill a, uptime b 49s, start a", "db active a"},
+		{"an unreachable node has the only recent remote replica", "a b w/x y wl", db("volume", "a b", withRemote+withSiteFailover), "lead wl, slow y, cut x y, ask y", "status on y"},
+		{"a group does not fit at the other site", "a b w/x", db("async", "a b", withRemote+"load = 60", service("web", "cold", "b a", withRemote+"load = 60\n"+`after = ["db"]`)), "isolate a, ask x", "status on x"},
 		{"the other site avoids a node", "a b w/x y wl", db("volume", "a b", withRemote+withSiteFailover), "avoid x", "protected"},
 	} {
 		t.Run(x.name, func(t *testing.T) {
@@ -127,6 +139,18 @@ func (k *walk) perform(s *session, words []string) {
 		must(k.runCommand(s, operatorCommand{on: m, Command: api.OpResume.Command(api.PauseRequest{Service: "db"})}, false))
 	case "slow":
 		m.slowDisk = true
+	case "resync": // it returns, and its replicas need a few seconds
+		m.slowDisk = true
+		m.start()
+		m.w.after(3*time.Second, func() { m.slowDisk = false })
+	case "uptime":
+		s.runFor(must(time.ParseDuration(words[2])) - m.core.View(m.now(), m.wall()).Up)
+	case "unsynced":
+		m.loseFirstWrite(s)
+	case "keep":
+		next := slices.Clone(k.d.services)
+		next[0].nodes = words[1:]
+		k.judgePlan(s, operatorCommand{on: m, services: next, Command: api.OpApply.Command(api.ApplyRequest{Text: k.d.render(next)})})
 	case "fence":
 		m.at.testFences("no response")
 	case "force":
@@ -137,4 +161,22 @@ func (k *walk) perform(s *session, words []string) {
 		must(k.runCommand(s, operatorCommand{on: m, Command: api.OpService.Command(api.ServiceRequest{Service: "db", Action: api.ActionAvoid, Node: m.name})}, false))
 	}
 	k.suffer(s, m.at, e)
+}
+
+// loseFirstWrite powers the active node of db off, as if the first write of its generation had been the last, and had reached only the standbys.
+func (m *machine) loseFirstWrite(s *session) {
+	v, first := m.replica("db"), -1
+	s.runUntil(coldStart, func() bool {
+		first = slices.IndexFunc(v.ops[:v.acked], func(o op) bool { return o.pos.Gen == v.facts.Gen })
+		return first >= 0
+	})
+	acked := m.w.acked(v.no)
+	acked.ops = where(acked.ops, func(o op) bool { return int(o.pos.Seq) <= first+1 })
+	m.powerOff()
+	s.runFor(time.Second)
+	for _, o := range where(m.at.machines, (*machine).isNode) {
+		r := o.replica("db")
+		r.disk = first + int(bit(o != m))
+		r.lostPower()
+	}
 }

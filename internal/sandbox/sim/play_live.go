@@ -195,9 +195,11 @@ func (s *script) rebuild() {
 	for i := range l.state.Services {
 		s.copyService(&l.state.Services[i])
 	}
+	renew := l.state.Timing().Renew
+	heartbeats, leases, election := 2*renew, 100*time.Millisecond+3*renew, time.Second+2*l.longestLease()
 	up := uptime
 	if l.summary.Unreachable != 0 && l.summary.LeaderUp > 0 && w.o.Seed%2 == 0 { // a leader that has just started prefers a node that returns
-		up = min(up, l.summary.LeaderUp)
+		up = min(up, max(l.summary.LeaderUp-heartbeats-leases-election-renew, 0)) // the rebuild itself must not age it
 	}
 	var running []*host
 	for _, h := range w.hosts {
@@ -212,8 +214,7 @@ func (s *script) rebuild() {
 	for _, h := range running {
 		h.tick()
 	}
-	renew := l.state.Timing().Renew
-	s.runFor(2 * renew)
+	s.runFor(heartbeats)
 	for _, h := range running {
 		h.carry(h.core.Restore(h.now(), l.state.Clone()))
 		h.again()
@@ -226,7 +227,7 @@ func (s *script) rebuild() {
 		}
 	}
 	w.after(0, w.volumeLoop)
-	s.runFor(100*time.Millisecond + 3*renew)
+	s.runFor(leases)
 	leader := w.hosts[l.summary.Leader-1]
 	w.candidate(leader, true)
 	// This command changes nothing, but makes the active nodes read the log again: they may be serving without the witness.
@@ -240,7 +241,7 @@ func (s *script) rebuild() {
 			s.confirmTickets(h)
 		}
 	}
-	s.runFor(time.Second + 2*l.longestLease() + w.between(0, renew))
+	s.runFor(election + w.between(0, renew))
 }
 
 // confirmTickets plays a second site that confirms every ticket when a node asks (T5). Each confirmation is a separate log
