@@ -149,7 +149,7 @@ func (c *Core) lead() {
 		c.neighbours(view)
 		for _, v := range c.inOrder() {
 			c.decide(view, v)
-			c.coming(view, v)
+			coming(view, c.name(v), v)
 		}
 		c.settle(view)
 		c.standAside(view)

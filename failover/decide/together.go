@@ -44,7 +44,7 @@ func (c *Core) neighbours(view *plan.View) {
 			n.Active = h.Node
 		}
 		if v.move != nil {
-			n.Coming = c.reserved(v)
+			n.Coming = v.move.coord.To.Node
 		} else if v.order != nil { // so that the services of a drained node do not all choose the same target
 			n.Coming = v.order.to
 		} else {
@@ -61,16 +61,6 @@ func (c *Core) neighbours(view *plan.View) {
 			view.Capacity[view.Members[i].No] = node.Capacity
 		}
 	}
-}
-
-// reserved returns the node on which a pending move takes precedence over other services, or 0. After fencing has failed, the move
-// may wait indefinitely, and must not keep them down.
-func (c *Core) reserved(v *service) cluster.MemberNo {
-	l, to := &c.rec(v).Lock, v.move.coord.To.Node
-	if m := c.st.Member(l.Unclean.Node); m != nil && m.Fencing.Failures > 0 && l.AwaitsFence(to) {
-		return 0
-	}
-	return to
 }
 
 // inOrder are the services in the order in which the leader decides: those of the highest priority first, so that they get what room there is.
@@ -171,11 +161,10 @@ func (c *Core) applyThatJoined(s, required *state.Service) *state.Decision {
 }
 
 // coming notes a move that has just begun, for the decisions on the others.
-func (c *Core) coming(view *plan.View, v *service) {
-	name := c.name(v)
+func coming(view *plan.View, name string, v *service) {
 	for i := range view.Others {
 		if n := &view.Others[i]; n.Name == name && v.move != nil {
-			n.Coming = c.reserved(v)
+			n.Coming = v.move.coord.To.Node
 		} else if n.Name == name && v.data.awaited != 0 {
 			n.Coming = v.data.awaited
 		}

@@ -55,10 +55,7 @@ func (v *View) together(s *Service, m *Member) string {
 			return fmt.Sprintf("%s cannot run %[3]s because the required service %[2]s is not active there", m.Name, name, s.Name)
 		}
 	}
-	// A start that will probably fail is not worth stopping a service without which the next attempt cannot begin.
-	precedes := func(n *Neighbour) bool {
-		return n.Spec.Priority >= s.Spec.Priority || s.Reports[m.No].Unhealthy && slices.Contains(v.prerequisites(s.Spec), n.Name)
-	}
+	precedes := func(n *Neighbour) bool { return n.Spec.Priority >= s.Spec.Priority }
 	for i := range v.Others {
 		n := &v.Others[i]
 		if n.Name != s.Name && n.on(m) && Apart(s.Spec, n.Spec) && precedes(n) {
