@@ -95,7 +95,8 @@ func (e *eyes) look(s sight) {
 				x.complain("called well while nobody is served: %v after the last answer to a client %s says: %s", silent.Round(100*time.Millisecond), s.host, outline(sv))
 			}
 			x.mu.Lock()
-			exposed := x.exposed && sv.Name == x.lane.name
+			// A slow response describes the time of its request, which may precede the fault.
+			exposed := !x.exposed.IsZero() && s.at.After(x.exposed) && sv.Name == x.lane.name
 			x.mu.Unlock()
 			if exposed && (sv.Protection == api.Protected || s.st.Cluster.Protection == api.Protected) {
 				x.complain("called protected while the next failure is an outage: %s says: %s, cluster %s", s.host, outline(sv), s.st.Cluster.Protection)

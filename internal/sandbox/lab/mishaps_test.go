@@ -127,7 +127,7 @@ type trial struct {
 
 	mu      sync.Mutex
 	wrong   []string
-	exposed bool // the screen has said that it is not protected, and must stay with it
+	exposed time.Time // since when no status request may be answered with "protected"; zero: any may
 	begun   time.Time
 }
 
@@ -172,7 +172,7 @@ func (f *field) play(t *testing.T, ctx context.Context, l *lane, m mishap) (well
 				x.shows(m.want)
 			})
 			x.mu.Lock()
-			x.exposed = false
+			x.exposed = time.Time{}
 			x.mu.Unlock()
 			ended := time.Now()
 			well = x.attempt(func() {
@@ -238,7 +238,7 @@ func (x *trial) shows(w screen) {
 	}
 	if w.protection != "" && !strings.Contains(w.protection, api.Protected) {
 		x.mu.Lock()
-		x.exposed = true
+		x.exposed = time.Now()
 		x.mu.Unlock()
 		x.monitored(w.protection)
 		x.wait(time.Second)
