@@ -60,6 +60,19 @@ func TestSeveralBlocksAreReplacedAtOnce(t *testing.T) {
 	}
 }
 
+func TestSingleBlockFunctions(t *testing.T) {
+	src := []byte(`service "a" {}`)
+	if got := BlockOf(src, "b"); got != nil {
+		t.Errorf("a missing service has the block %q", got)
+	}
+	if got := WithBlock(nil, "a", BlockOf(src, "a")); string(got) != string(src)+"\n" {
+		t.Errorf("the copy is %q", got)
+	}
+	if got := WithBlock(src, "a", nil); len(got) > 0 {
+		t.Errorf("%q remains after the removal", got)
+	}
+}
+
 func TestBlocksDoesNotParseWhatCouldOverflowTheStack(t *testing.T) {
 	nested := strings.Repeat("(", maxDepth) + "1" + strings.Repeat(")", maxDepth)
 	if got := Blocks(`service "db" { load = ` + nested + " }\n"); len(got) > 0 {

@@ -51,6 +51,19 @@ func WithBlocks(src string, blocks ...ServiceText) string {
 	return string(out)
 }
 
+// BlockOf is Blocks for one service. It returns nil if the spec has no such service.
+func BlockOf(src []byte, service string) []byte {
+	if text, ok := Blocks(string(src))[service]; ok {
+		return []byte(text)
+	}
+	return nil
+}
+
+// WithBlock is WithBlocks for one service.
+func WithBlock(src []byte, service string, block []byte) []byte {
+	return []byte(WithBlocks(string(src), ServiceText{service, string(block)}))
+}
+
 // serviceBlocks tolerates syntax errors, because apply adds blocks to a file before it validates it.
 func serviceBlocks(src string) (blocks []*hclsyntax.Block) {
 	d := &decoder{journal: newJournal("", nil), src: []byte(src), pos: map[string]hcl.Range{}}

@@ -9,7 +9,7 @@
 // # Readiness
 //
 // A service is starting until every check that counts has succeeded once (Ready), or its start_timeout has ended. Checks
-// mark it as failed only after that: until then the caller shows what Failed says but does not act on it. "Once" is counted anew
+// mark it as failed only after that: until then the caller shows what Failed says but does not act on it. "Once" is counted again
 // whenever the role of this node, or the life of the service (Deps.Life: a new epoch, a restart), changes; without that a
 // service that is being restarted for a failed check would fail again before it could come up.
 //
