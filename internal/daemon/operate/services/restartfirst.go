@@ -49,6 +49,11 @@ func (b *Handlers) failoverAfterRestart(ctx context.Context, r api.MoveRequest, 
 	default:
 		commit.TellStep(p, "the restart on %s did not help (%s); failing over", from, api.AsError(err).What)
 	}
+	// The confirmed plan was made before the restart, and did not state this risk.
+	if l, err := b.lost(r.Service); err == nil && l.stale != "" && (l.handsOver || !l.alive) {
+		return nil, api.Refusal("failover of "+r.Service+" refused", "the restart did not help, and "+l.stale+" is not ready as a standby, so its data may be outdated", "").
+			Offer("to promote it anyway,", api.OpFailover.Command(api.MoveRequest{Service: r.Service}))
+	}
 	return b.Failover(ctx, r, p)
 }
 
