@@ -188,6 +188,19 @@ func (s Views) Place() Views {
 	return s
 }
 
+// PlaceAlone revises the result of Place for a unit that fails over without the other services, if leaving room for them would
+// put it on an older replica.
+func (s Views) PlaceAlone(u Unit) {
+	if slices.ContainsFunc(u, s.plannedOnOlderReplica) {
+		s.destinationAt(u[0].Other).mark(func(o *cluster.ServiceSpec) bool { return unitName(o) == u[0].Unit() })
+	}
+}
+
+func (s Views) plannedOnOlderReplica(sv *snapshot.Shared) bool {
+	usable := s.UsableSpares(sv)
+	return len(usable) > 0 && PositionOf(Newest(usable)).Compare(PositionOf(usable[0])) > 0
+}
+
 func (d destination) mark(selected func(*cluster.ServiceSpec) bool) {
 	together := d.place(selected)
 	alone := map[string]map[string]plan.Arrival{}

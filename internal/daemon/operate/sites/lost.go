@@ -72,6 +72,9 @@ func (b *Handlers) declared(ctx context.Context, verb string, r api.SiteMoveRequ
 	}
 	began := time.Now()
 	all := b.survey(ctx)
+	if !r.All {
+		all.PlaceAlone(survey.UnitOf(shared, &list[0]).In(api.SiteAway))
+	}
 	// Services that do not fit go last, so that they cannot take the place of a protected one.
 	var fitting sync.WaitGroup
 	fits := func(s *snapshot.Shared) bool { return all.WhyUnplaced(survey.UnitOf(shared, s).In(api.SiteAway)) == "" }
@@ -165,7 +168,7 @@ func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 	heard, heardText := d.lastHeard()
 	plan := &api.Plan{Order: fmt.Sprintf("%s, %s to %s", d.what, s.Peer, s.Other), OutageMs: api.NotKnown, Risk: away.Loss(risks), VerifiedOff: d.silentParties(),
 		Warnings: []string{heardText},
-		Steps:    numbered(append([]api.Step{{Text: "take over " + survey.Subject(s) + " from " + s.Peer, Who: []string{heirs[0].Node}}}, startSteps(away, heirs, "from the newest usable replica at this site")...))}
+		Steps:    numbered(append([]api.Step{{Text: "take over " + survey.Subject(s) + " from " + s.Peer, Who: []string{heirs[0].Node}}}, startSteps(away, heirs, "from the newest replica at this site that can take over")...))}
 	warnings := append(d.placementWarnings(away, heirs), d.newerReplicas(away, heirs)...)
 	plan.Warnings = slices.Concat(warnings, plan.Warnings)
 	if len(away.Where(survey.HasVolumes)) > 0 {
