@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -131,88 +130,6 @@ func (t *Tree) dataFd(n *inode) (int, error) {
 		return -1, lacks(n.id)
 	}
 	return fd, err
-}
-
-// setAttr sets what Valid names and nothing else: the kernel's own taking away of setuid bits by chown and truncate is undone, because the
-// active records it when it is wanted.
-func (t *Tree) setAttr(op *replication.Op) (Stat, error) {
-	n, err := t.need(op.ID)
-	if err != nil {
-		return Stat{}, err
-	}
-	defer t.release(n)
-	fd, err := t.anyFd(n)
-	if err != nil {
-		return Stat{}, err
-	}
-	mode, set := op.Mode&0o7777, op.Valid&replication.ValidMode != 0
-	taken := false // the kernel takes setuid bits away, and they stay
-	if set {
-		n.inherit.Store(inheritUnknown)
-	} else if op.Valid&(replication.ValidUID|replication.ValidGID|replication.ValidSize) != 0 {
-		was, err := fstat(fd)
-		if err != nil {
-			return Stat{}, fail("stat", op.ID, err)
-		}
-		mode, taken = was.Mode&0o7777, was.Mode&(unix.S_ISUID|unix.S_ISGID) != 0
-	}
-	if op.Valid&replication.ValidSize != 0 {
-		dfd, err := t.dataFd(n)
-		if err != nil {
-			return Stat{}, err
-		}
-		if err := t.stamper.truncate(op.ID, dfd, op.Len); err != nil {
-			return Stat{}, fail("truncate", op.ID, err)
-		}
-	}
-	if op.Valid&(replication.ValidUID|replication.ValidGID) != 0 {
-		uid, gid := -1, -1
-		if op.Valid&replication.ValidUID != 0 {
-			uid = int(op.UID)
-		}
-		if op.Valid&replication.ValidGID != 0 {
-			gid = int(op.GID)
-		}
-		if err := unix.Fchownat(fd, "", uid, gid, unix.AT_EMPTY_PATH); err != nil {
-			return Stat{}, fail("chown", op.ID, err)
-		}
-	}
-	// A mode that was named is set even if it is the old one: with an access list it sets the list's mask.
-	if n.typ != unix.S_IFLNK && (set || taken) {
-		if err := t.chmod(n, mode); err != nil {
-			return Stat{}, fail("chmod", op.ID, err)
-		}
-	}
-	if op.Valid&replication.ValidAtime != 0 {
-		if err := setTimes(fd, op.Atime, omit); err != nil {
-			return Stat{}, fail("set the timestamps", op.ID, err)
-		}
-	}
-	mtime, ctime := int64(omit), op.Time
-	if op.Valid&(replication.ValidMtime|replication.ValidSize) != 0 {
-		mtime = op.Time
-	}
-	if op.Valid&replication.ValidMtime != 0 { // op.Time is what somebody wanted as the mtime
-		if ctime = op.Off; ctime == 0 { // it was recorded by a version that does not say
-			ctime = time.Now().UnixNano()
-		}
-	}
-	t.stampTimes(n, mtime, ctime)
-	return t.stat(n)
-}
-
-// chmod sets the mode by a descriptor that is there: by the name of an O_PATH one in /proc it costs several times as much.
-func (t *Tree) chmod(n *inode, mode uint32) error {
-	for _, kind := range [...]int{writeFd, readFd} {
-		if fd := n.fds[kind].Load(); fd >= 0 {
-			return unix.Fchmod(int(fd), mode)
-		}
-	}
-	fd, err := t.fd(n, pathFd)
-	if err != nil {
-		return err
-	}
-	return unix.Chmod(procPath(fd), mode)
 }
 
 // allocateModes are the modes of fallocate(2) that an operation may carry. To take a range out or to shift one in is not among them: done twice it is not what it
