@@ -23,6 +23,7 @@ type Look struct {
 	Grant    cluster.Epoch   // with which its tenure began
 	TTL      time.Duration
 	Moving   bool
+	Active   cluster.MemberNo // 0: no reachable node is known to have the lease
 
 	Proposal string // a switchover of another service after which a node could take this one
 
@@ -81,6 +82,10 @@ func (c *Core) Look(view *plan.View, no cluster.ServiceNo) (Look, bool) {
 		Moving: v.move != nil || v.order != nil || quorum && !decided.Blocked && (f.Released && f.Kind != "stop" || decided.Awaited != 0)}
 	if look.Outlook.Standby == 0 {
 		look.Proposal = view.Proposal(f)
+	}
+	// Until this run is admitted, the lock may be from any point in the log's history, so the holder must confirm it.
+	if h := f.Lock.Holder.Node; view.HolderIsUp(f) && (c.joined || f.Reports[h].Serving) {
+		look.Active = h
 	}
 	c.lookAtFencing(view, v, &look)
 	return look, true

@@ -88,8 +88,8 @@ func (c *Core) Summarize(now cluster.Instant, wall int64) Summary {
 				one.FenceDoubt = one.FenceDoubt.With(m.No)
 			}
 		}
-		if h := view.Member(l.Holder.Node); h != nil && h.Inc == l.Holder.Inc && !view.Silent(h.No) && !facts.Released && !view.Idle(facts) {
-			one.Active, one.Fate, one.Outlook = h.No, look.Outlook.Fate, look.Outlook.Text
+		if look.Active != 0 {
+			one.Active, one.Fate, one.Outlook = look.Active, look.Outlook.Fate, look.Outlook.Text
 		}
 		out.Services = append(out.Services, one)
 	}

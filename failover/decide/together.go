@@ -38,10 +38,8 @@ func (c *Core) neighbours(view *plan.View) {
 			continue
 		}
 		n.Facts = f
-		h := f.Lock.Holder
-		m := view.Member(h.Node)
-		if m != nil && m.Inc == h.Inc && !f.Released && !view.Silent(h.Node) && !view.Idle(f) {
-			n.Active = h.Node
+		if view.HolderIsUp(f) {
+			n.Active = f.Lock.Holder.Node
 		}
 		if v.move != nil {
 			n.Coming = v.move.coord.To.Node

@@ -173,6 +173,12 @@ func (v *View) Idle(s *Service) bool {
 	return known && (rep.Epoch == s.Lock.Epoch && !rep.Serving || rep.Epoch < s.Lock.Epoch && s.Since >= max(unheard, 4*v.Timing.TTL))
 }
 
+// HolderIsUp reports whether the run that holds the lock is reachable and has not given up the service.
+func (v *View) HolderIsUp(s *Service) bool {
+	m := v.Member(s.Lock.Holder.Node)
+	return m != nil && m.Inc == s.Lock.Holder.Inc && !v.Silent(m.No) && !s.Released && !v.Idle(s)
+}
+
 // Decide is the leader's verdict on one service.
 func (v *View) Decide(s *Service) Verdict {
 	switch {

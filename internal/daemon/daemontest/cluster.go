@@ -77,6 +77,7 @@ type Cluster struct {
 	index    uint64
 	changed  chan struct{} // closed and replaced after each change
 	stopped  error
+	restarts cluster.Incarnation
 	leader   string
 	down     map[string]bool
 	reports  map[[2]string]func(*decide.Report) // by service and node
@@ -262,3 +263,6 @@ func (c *Cluster) Step(ev decide.Event) {
 
 // Stop stops the member. Snapshots are empty from then on, and commits fail.
 func (c *Cluster) Stop(why error) { c.Edit(func(*state.State) { c.stopped = why }) }
+
+// Restart begins a new run of this node that the log has not admitted, as while a daemon applies the log after its start.
+func (c *Cluster) Restart() { c.Edit(func(*state.State) { c.restarts++ }) }

@@ -75,7 +75,7 @@ func (c *Cluster) Core() (*decide.Core, error) {
 	for i := range st.Services {
 		st.Services[i].Lock.Holder.Inc = 0
 	}
-	core := decide.New(decide.Config{ID: c.self.ID, Role: c.self.Role, Inc: 1, Boot: cluster.BootID{1}, Version: Version}, started, st)
+	core := decide.New(decide.Config{ID: c.self.ID, Role: c.self.Role, Inc: 1 + c.restarts, Boot: cluster.BootID{1}, Version: Version}, started, st)
 	core.Restore(started, st)
 	if m := st.MemberByName(c.leader); m != nil {
 		core.Step(started, wall(), decide.Leadership{Leader: m.No})

@@ -39,7 +39,7 @@ func ServiceStatus(c *snapshot.Detail, view *plan.View, s *state.Service) api.Se
 	h := s.Lock.Holder
 	holder := view.Member(h.Node)
 	rep := f.Reports[h.Node]
-	alive := holder != nil && holder.Inc == h.Inc && !view.Silent(h.Node) && !f.Released && !view.Idle(f)
+	alive := look.Active != 0
 	out.State = serviceState(s, look, alive)
 	switch {
 	case !alive || out.State != api.StateActive:

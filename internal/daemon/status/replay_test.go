@@ -1,0 +1,25 @@
+package status
+
+import (
+	"testing"
+	"time"
+
+	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/daemon/daemontest"
+)
+
+func TestARestartedDaemonDoesNotShowAPastHolderAsActive(t *testing.T) {
+	when := daemontest.Cases(t, newRig, func(r *rig) string {
+		r.EditService("db", func(s *state.Service) { s.Since = time.Now().UnixMilli() })
+		r.Restart()
+		c := r.Detail("db")
+		return "active:" + ServiceStatus(c, c.View(), c.State().ServiceByName("db")).Active + "$"
+	})
+	when("its own previous run", nil, "active:$")
+	when("a node that still serves", func(r *rig) { r.Grant("db", "b") }, "active:b$")
+	when("a node that has given it up", func(r *rig) {
+		r.Grant("db", "b")
+		r.SetReport("db", "b", func(report *decide.Report) { report.Serving, report.Epoch = false, 99 })
+	}, "active:$")
+}
