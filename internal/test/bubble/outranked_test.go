@@ -3,6 +3,7 @@ package bubble_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -62,12 +63,20 @@ func TestRestartFirstDoesNotPromoteAStaleStandby(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		hung.Store(true)
 		time.Sleep(10 * time.Second)
-		_, err := bubble.Try(nodes[1], api.OpFailover, api.MoveRequest{Service: "db", RestartFirstMs: api.Ms(10 * time.Minute)})
+		request := api.MoveRequest{Service: "db", To: "b", RestartFirstMs: api.Ms(10 * time.Minute)}
+		_, err := api.OpFailover.Call(w.Context(), nodes[1].Client, request, func(s api.Step) {
+			if strings.Contains(s.Text, "failing over") {
+				w.Errorf("a failover that is refused reports %q", s.Text)
+			}
+		})
 		if time.Sleep(5 * time.Second); w.RunsOn("db") == "b" {
 			w.Fatal("the stale standby was promoted")
 		}
 		wantRefusal(w.T, err, api.CodeRefused, "may be outdated")
-		bubble.Do(nodes[1], api.OpFailover, api.MoveRequest{Service: "db"})
+		if remedy := api.AsError(err).Do; !strings.Contains(remedy, "--to b") {
+			w.Errorf("the remedy omits the target: %s", remedy)
+		}
+		bubble.Do(nodes[1], api.OpFailover, api.MoveRequest{Service: "db", To: "b"})
 		awaitActive(w, "b")
 	})
 }

@@ -44,15 +44,16 @@ func (b *Handlers) failoverAfterRestart(ctx context.Context, r api.MoveRequest, 
 	case err == nil:
 		out.Text = fmt.Sprintf("%s is healthy on %s after a restart, so it was not moved", r.Service, from)
 		return out, nil
-	case errors.Is(attempt.Err(), context.DeadlineExceeded):
-		commit.TellStep(p, "%s did not become healthy on %s within %s; failing over", r.Service, from, limit)
-	default:
-		commit.TellStep(p, "the restart on %s did not help (%s); failing over", from, api.AsError(err).What)
 	}
 	// The confirmed plan was made before the restart, and did not state this risk.
 	if l, err := b.lost(r.Service); err == nil && l.stale != "" && (l.handsOver || !l.alive) {
 		return nil, api.Refusal("failover of "+r.Service+" refused", "the restart did not help, and "+l.stale+" is not ready as a standby, so its data may be outdated", "").
-			Offer("to promote it anyway,", api.OpFailover.Command(api.MoveRequest{Service: r.Service}))
+			Offer("to promote it anyway,", api.OpFailover.Command(api.MoveRequest{Service: r.Service, To: r.To}))
+	}
+	if errors.Is(attempt.Err(), context.DeadlineExceeded) {
+		commit.TellStep(p, "%s did not become healthy on %s within %s; failing over", r.Service, from, limit)
+	} else {
+		commit.TellStep(p, "the restart on %s did not help (%s); failing over", from, api.AsError(err).What)
 	}
 	return b.Failover(ctx, r, p)
 }
