@@ -120,6 +120,12 @@ func ExitStatus(err error) int {
 	return AsError(err).Code.row().exit
 }
 
+// StateNotCurrent is the error of a daemon that may have applied only a part of the log.
+func StateNotCurrent() *Error {
+	return &Error{Code: CodeNoQuorum, What: "this node does not have the cluster's current state yet",
+		Why: "no quorum has admitted it since its daemon started", Do: "run hanode status to see which members it is waiting for"}
+}
+
 // NoService is the error for a name that no service has.
 func NoService(name string) error {
 	return Errorf(CodeNotFound, "there is no service %s; hanode status lists the services", name)

@@ -11,6 +11,5 @@ func (b *Backend) qualifyNotFound(err error) error {
 	if c := b.cfg.Member.Snapshot(); c.Err() != nil || c.Joined() {
 		return err
 	}
-	return &api.Error{Code: api.CodeNoQuorum, What: "this node does not have the cluster's current state yet",
-		Why: "no quorum has admitted it since its daemon started", Do: "run hanode status to see which members it is waiting for"}
+	return api.StateNotCurrent()
 }
