@@ -27,9 +27,6 @@ func ForceCommand(service, to, holder string) api.Command {
 
 // Force returns the log entry of a forced failover, or the refusal. The caller checks the operator's confirmations.
 func Force(c *snapshot.Detail, inv loss.Inventory, r api.ForceRequest) (*state.ForceGrant, error) {
-	if c.Err() == nil && !c.Joined() {
-		return nil, api.StateNotCurrent()
-	}
 	return force(c, inv, r, reachable(c.Snapshot, nil))
 }
 

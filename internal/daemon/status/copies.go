@@ -49,7 +49,8 @@ type Data struct {
 
 	Files    uint32   // see state.Service
 	Restored bool     // see state.Service.AwaitsFirstStart
-	Doubted  []string // in the in-sync set, but remounted or distrusted since (D21)
+	Doubted  []string // remounted or distrusted (D21); all members unless Current
+	Current  bool     // this run of the daemon is admitted, so it has replayed the log
 }
 
 // ShownInSync returns the nodes that may be reported as in sync.
@@ -75,10 +76,10 @@ func DataOf(c *snapshot.Snapshot, service string) (Data, error) {
 
 func describeData(c *snapshot.Snapshot, st *state.State, s *state.Service) Data {
 	d := Data{Spec: *st.Compiled().Service(s.Name), Epoch: s.Lock.Epoch, Stopped: s.Stopped, Self: st.MemberName(c.Self()), SelfIn: s.Lock.InSync.Has(c.Self()),
-		Names: map[cluster.MemberNo]string{}, Files: s.Files, Restored: s.AwaitsFirstStart()}
+		Names: map[cluster.MemberNo]string{}, Files: s.Files, Restored: s.AwaitsFirstStart(), Current: c.Joined()}
 	for i := range st.Members {
 		d.Names[st.Members[i].No] = st.Members[i].Name
-		if s.Lock.Remounted(st.Members[i].No) {
+		if !d.Current || s.Lock.Remounted(st.Members[i].No) {
 			d.Doubted = append(d.Doubted, st.Members[i].Name)
 		}
 	}

@@ -1,12 +1,15 @@
 package status
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/daemontest"
+	"github.com/hanode/hanode/replication/server"
 )
 
 func TestARestartedDaemonDoesNotShowAPastHolderAsActive(t *testing.T) {
@@ -22,4 +25,17 @@ func TestARestartedDaemonDoesNotShowAPastHolderAsActive(t *testing.T) {
 		r.Grant("db", "b")
 		r.SetReport("db", "b", func(report *decide.Report) { report.Serving, report.Epoch = false, 99 })
 	}, "active:$")
+}
+
+func TestARestartedDaemonShowsNoReplicaAsInSync(t *testing.T) {
+	when := daemontest.Cases(t, newRig, func(r *rig) string {
+		st, err := r.reporter.Status(r.t.Context(), api.StatusQuery{Local: true})
+		if err != nil {
+			return err.Error()
+		}
+		d, _ := DataOf(r.Snapshot(), "db")
+		return fmt.Sprint(st.Service("db").InSync, d.ShownInSync(), " ", CopyOf(&d, new(server.Status), "a").State)
+	})
+	when("admitted", nil, "[a b] [a b] all")
+	when("not admitted", (*rig).Restart, "[] [] unknown")
 }

@@ -103,7 +103,9 @@ func (in *inputs) addCluster(out *api.Status) {
 			sv.Since = lost
 		}
 		siteOfService(s, &s.Services[i], &sv)
-		addInSync(s, &s.Services[i], &sv)
+		if c.Joined() {
+			addInSync(s, &s.Services[i], &sv)
+		}
 		out.Services = append(out.Services, sv)
 	}
 	out.Cluster.Protection = claim.Cluster{SpareVote: claim.Current(hasSpareVote(c, view, c.Self())), Admitted: claim.Current(c.Joined()),

@@ -26,6 +26,9 @@ const forceGrace = 10 * time.Second
 // Force gives a service to a node although the group may not: because the witness was lost and the active may be going on alone, or is
 // off. If the old active still runs, two serve: that is the operator's risk, who has typed that it is off.
 func (b *Handlers) Force(ctx context.Context, r api.ForceRequest, p api.Progress) (*api.Outcome, error) {
+	if c := b.Cluster.Snapshot(); c.Err() == nil && !c.Joined() {
+		return nil, api.StateNotCurrent()
+	}
 	if err := b.Commits.HeldHere("force", r.Service); err != nil {
 		return nil, err
 	}

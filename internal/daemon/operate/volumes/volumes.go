@@ -61,7 +61,9 @@ func (b *Handlers) Volume(ctx context.Context, r api.VolumeRequest, p api.Progre
 	out := &api.VolumeAnswer{Action: r.Action, Service: r.Service, InSync: d.ShownInSync(), Active: d.Active, Plan: r.Plan}
 	switch r.Action {
 	case api.VolumeStatus:
-		if b.Commits.HeldHere("", r.Service) != nil {
+		if !d.Current {
+			out.Active, out.Text = "", []string{api.StateNotCurrent().What + ", so the active node and the in-sync replicas are unknown"}
+		} else if b.Commits.HeldHere("", r.Service) != nil {
 			out.Text = append(out.Text, "another site owns "+r.Service+", so no replica here counts as in sync; see hanode site status")
 		}
 		b.volumeStatus(ctx, &r, &d, out)
