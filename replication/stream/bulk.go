@@ -18,6 +18,8 @@ const (
 	// slabWait bounds how long a large write waits for a free slab. It then goes into the journal, as do the next ones until a slab is free.
 	slabWait = 200 * time.Millisecond
 	slabPoll = 250 * time.Microsecond
+	// discardEvery is how many bytes share the system calls of one discard, unless slabs are scarce.
+	discardEvery = 2 << 20
 	// foreignDirty is how many bytes of other programs a sync of the trees may have to write before the disk counts as slow.
 	foreignDirty = 200 << 20
 )
@@ -30,6 +32,7 @@ type bulkPath struct {
 	use        func() bulkUse
 
 	appended, synced atomic.Int64 // bytes in total, and as of the last sync of the trees
+	discarded        atomic.Int64 // appended as of the last discard
 }
 
 // bulkUse is what the other replicas allow.
@@ -83,6 +86,7 @@ func (d *ownDisk) discard(use bulkUse) (scarce bool) {
 	if skip {
 		return false
 	}
+	d.bulk.discarded.Store(d.bulk.appended.Load())
 	applied := d.inTrees()
 	var err error
 	for _, v := range d.cfg.Volumes {
@@ -109,6 +113,9 @@ func (d *ownDisk) discard(use bulkUse) (scarce bool) {
 
 // awaitSlab frees slabs before a large write. If the caller may wait, it keeps the writer to the pace at which they become free. Not with mu held.
 func (d *ownDisk) awaitSlab(mayWait bool) {
+	if _, scarce := d.cfg.Journal.Slabs(); !scarce && d.bulk.appended.Load()-d.bulk.discarded.Load() < discardEvery {
+		return
+	}
 	var began time.Time
 	for {
 		use := d.bulk.use()

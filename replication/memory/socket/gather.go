@@ -2,8 +2,8 @@ package socket
 
 import "sync"
 
-// gatherMost is how many bytes are held back at most.
-const gatherMost = 256 << 10
+// gatherMost is how many bytes are held back at most. It is a small part of a large write, so that the peer decrypts while this side still encrypts.
+const gatherMost = 64 << 10
 
 // gathered is what is written between Gather and Send.
 type gathered struct {
