@@ -10,8 +10,9 @@ import (
 )
 
 const (
-	// lookFor is how long an Eager looks for the next message before it sleeps.
-	lookFor = 200 * time.Microsecond
+	// lookFor is how long an Eager looks for the next message before it sleeps. In a virtual machine, the operations of a
+	// program that creates files are several hundred microseconds apart.
+	lookFor = 500 * time.Microsecond
 	// After n looks in vain it sleeps at once 2^n-1 times, at most so many.
 	mostMisses = 8
 	// RarelyEvery is how many attempts of a polling loop share one system call for a socket on which nothing is expected.

@@ -97,10 +97,12 @@ func (p *Poller) Due() bool {
 	return runtime.NumCPU() > 1
 }
 
-// Until polls for at most lookFor, and yields the processor between two attempts.
+const pollFor = 200 * time.Microsecond
+
+// Until polls for at most pollFor, and yields the processor between two attempts.
 func (p *Poller) Until(done func() bool) {
 	for began := time.Now(); !done(); unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0) {
-		if time.Since(began) > lookFor {
+		if time.Since(began) > pollFor {
 			p.missed()
 			return
 		}
