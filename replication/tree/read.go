@@ -77,7 +77,7 @@ func (t *Tree) Lookup(parent FileID, name string) (FileID, Stat, error) {
 	}
 	unlock := t.rlockDir(parent)
 	defer unlock() // shown must not see the inode in limbo after the name was found
-	st, err := fstatat(fd, name)
+	st, err := t.statEntry(parent, fd, name)
 	if err != nil {
 		return 0, Stat{}, err
 	}

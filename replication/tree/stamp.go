@@ -80,6 +80,7 @@ type stamper struct {
 	dir     string
 	current atomic.Pointer[replication.Stamp] // nil: the directory has no stamp, or the tree is closed
 	changes atomic.Int32                      // in progress
+	ended   atomic.Uint64                     // changes in total
 
 	mu    sync.Mutex
 	timer *time.Timer
@@ -105,6 +106,7 @@ func (t *Tree) changing() *stamper {
 
 func (s *stamper) done() {
 	s.renewIfDue()
+	s.ended.Add(1)
 	s.changes.Add(-1)
 }
 

@@ -85,6 +85,7 @@ type Tree struct {
 	marker   marker
 	stamper  stamper
 	watcher  *Watcher
+	absent   atomic.Pointer[absentName]
 	times    dirty
 	unsynced unsynced
 	room     room
