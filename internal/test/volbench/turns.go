@@ -18,7 +18,7 @@ func turns(args []string) error {
 	systems := fs.String("systems", "hanode-sync,hanode-sync-on-fsync", "with commas")
 	only := fs.String("workloads", "", "only these, with commas")
 	pairs := fs.Int("pairs", 20, "pairs of turns for each workload; a fifth of them for one with a size of its own")
-	second := fs.Bool("second", false, "this one's volume is made second")
+	second := fs.Bool("second", false, "this one's volume is made second, and gets the second turn")
 	each := fs.Duration("time", 50*time.Millisecond, "how long a turn lasts, where the workload has no size of its own")
 	if err := fs.Parse(args); err != nil {
 		return err
@@ -39,7 +39,7 @@ func turns(args []string) error {
 			return b.system(system, func(dir string) error { dirs[side] = dir; return then() })
 		}
 		if err := with(first, func() error {
-			return with(1-first, func() error { return b.takeTurns(system, dirs, *pairs) })
+			return with(1-first, func() error { return b.takeTurns(system, dirs, *pairs, first) })
 		}); err != nil {
 			return err
 		}
@@ -47,7 +47,8 @@ func turns(args []string) error {
 	return nil
 }
 
-func (b *bench) takeTurns(system string, dirs [2]string, pairs int) error {
+// takeTurns gives the first turn to the side first. That turn is often the faster one of its pair, so both orders must be measured.
+func (b *bench) takeTurns(system string, dirs [2]string, pairs, first int) error {
 	for _, w := range workloads {
 		n := pairs
 		if slices.Contains([]string{"write_seq", "untar", "pgbench"}, w.name) { // a turn takes seconds
@@ -55,7 +56,7 @@ func (b *bench) takeTurns(system string, dirs [2]string, pairs int) error {
 		}
 		for pair := 0; pair < n && b.wants(w.name); pair++ {
 			var both [2][]result
-			for _, side := range []int{pair % 2, 1 - pair%2} {
+			for _, side := range []int{(first + pair) % 2, (first + pair + 1) % 2} {
 				rest(time.Second)
 				vs, err := b.workload(w.name, dirs[side])
 				if err != nil {
