@@ -54,6 +54,9 @@ type bulk struct {
 	cautious bool  // the last time that writes were detached on trial, the sync came too early
 }
 
+// SlabSize returns the capacity of one slab in bytes.
+func (j *Journal) SlabSize() int64 { return int64(j.lim.Bulk.slab) }
+
 // IsLarge reports whether a write of so many bytes may be detached.
 func (j *Journal) IsLarge(bytes int) bool { return bytes >= j.lim.Bulk.large }
 

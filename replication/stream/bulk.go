@@ -18,8 +18,8 @@ const (
 	// slabWait bounds how long a large write waits for a free slab. It then goes into the journal, as do the next ones until a slab is free.
 	slabWait = 200 * time.Millisecond
 	slabPoll = 250 * time.Microsecond
-	// discardEvery is how many bytes share the system calls of one discard, unless slabs are scarce.
-	discardEvery = 2 << 20
+	// discardEvery is how many slabs are filled between two discards, unless slabs are scarce. A discard takes several system calls.
+	discardEvery = 2
 	// foreignDirty is how many bytes of other programs a sync of the trees may have to write before the disk counts as slow.
 	foreignDirty = 200 << 20
 )
@@ -113,7 +113,8 @@ func (d *ownDisk) discard(use bulkUse) (scarce bool) {
 
 // awaitSlab frees slabs before a large write. If the caller may wait, it keeps the writer to the pace at which they become free. Not with mu held.
 func (d *ownDisk) awaitSlab(mayWait bool) {
-	if _, scarce := d.cfg.Journal.Slabs(); !scarce && d.bulk.appended.Load()-d.bulk.discarded.Load() < discardEvery {
+	if _, scarce := d.cfg.Journal.Slabs(); !scarce && d.bulk.appended.Load()-d.bulk.discarded.Load() < discardEvery*d.cfg.Journal.SlabSize() {
+		d.bulk.stalled.Store(false)
 		return
 	}
 	var began time.Time
