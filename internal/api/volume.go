@@ -53,6 +53,8 @@ type VolumeAnswer struct {
 	Sets     List[AsideSet]   `json:"sets"` // that were set aside
 	Next     List[string]     `json:"next"`
 
+	InSyncUnknown bool `json:"in_sync_unknown,omitempty"` // the node is not admitted yet, so InSync and Active are empty
+
 	// Of resync and replace, as in a Plan.
 	Risk     *Risk    `json:"risk,omitempty"`
 	Discard  []string `json:"discard,omitempty"`

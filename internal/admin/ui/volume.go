@@ -36,7 +36,9 @@ func Volume(w io.Writer, a *api.VolumeAnswer, o Options) {
 		return
 	}
 	in := "none"
-	if len(a.InSync) > 0 {
+	if a.InSyncUnknown {
+		in = "unknown"
+	} else if len(a.InSync) > 0 {
 		in = strings.Join(a.InSync, ", ")
 	}
 	fmt.Fprintf(w, "%s  in sync: %s\n\n", clean(a.Service), clean(in))

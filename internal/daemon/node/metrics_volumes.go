@@ -35,7 +35,9 @@ func (n *Node) volumeFigures(f figures, s *api.Service) {
 		return
 	}
 	for _, c := range s.Volumes[0].Copies {
-		f.gauge(volumeInSync, yes(slices.Contains(s.InSync, c.Member)), s.Name, c.Member)
+		if n.admitted.Load() { // before that, the in-sync set is unknown
+			f.gauge(volumeInSync, yes(slices.Contains(s.InSync, c.Member)), s.Name, c.Member)
+		}
 	}
 	for _, one := range n.list() {
 		if one.Name != s.Name || one.vol == nil {

@@ -32,7 +32,7 @@ func (b *Handlers) divergentAnywhere(ctx context.Context, r *api.VolumeRequest, 
 	if r.Page != nil && r.Page.Cursor != 0 {
 		return b.nextPage(ctx, *r, keepers, p)
 	}
-	out := &api.VolumeAnswer{Action: r.Action, Service: r.Service, InSync: d.InSync, Active: d.Active, Plan: r.Plan}
+	out := newAnswer(r, d)
 	volume := cmp.Or(r.Volume, d.Spec.Volumes[0].Name)
 	name := r.Service + "/" + volume
 	answers, errs := b.askKeepers(ctx, keepers, api.VolumeRequest{Order: r.Order, Action: api.VolumeDivergent, Service: r.Service, Volume: r.Volume, Page: &api.SetPage{}})

@@ -84,7 +84,7 @@ func (b *Handlers) setsForSite(_ context.Context, from site.Caller, q api.Volume
 
 // readSets lists the sets of this node or one page of a set's files, or reads a piece of a set. It needs no volume server.
 func readSets(q *api.VolumeRequest, d *status.Data) (*api.VolumeAnswer, error) {
-	out := &api.VolumeAnswer{Action: q.Action, Service: q.Service, InSync: d.InSync, Active: d.Active, Plan: q.Plan}
+	out := newAnswer(q, d)
 	if q.Action == api.VolumeRead {
 		data, at, size, err := resync.ReadPiece(asideDir(d), q.Set, q.File, q.From)
 		if errors.Is(err, os.ErrNotExist) {

@@ -68,7 +68,7 @@ func (b *Handlers) mergeSet(ctx context.Context, r *api.VolumeRequest, d *status
 	if err != nil {
 		return nil, err
 	}
-	out := &api.VolumeAnswer{Action: r.Action, Service: r.Service, InSync: d.InSync, Active: d.Active, Plan: r.Plan}
+	out := newAnswer(r, d)
 	switch err = b.mergeHere(ctx, r, d, fetch, out); {
 	case errors.As(err, new(bring.ChoiceError)):
 		return nil, api.Errorf(api.CodeUsage, "%v", err)

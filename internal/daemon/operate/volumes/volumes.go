@@ -58,11 +58,11 @@ func (b *Handlers) Volume(ctx context.Context, r api.VolumeRequest, p api.Progre
 	if r.Action != api.VolumeStatus && r.Node != "" && r.Node != d.Self && r.Via == "" {
 		return b.orderAt(ctx, r, p)
 	}
-	out := &api.VolumeAnswer{Action: r.Action, Service: r.Service, InSync: d.ShownInSync(), Active: d.Active, Plan: r.Plan}
+	out := newAnswer(&r, &d)
 	switch r.Action {
 	case api.VolumeStatus:
 		if !d.Current {
-			out.Active, out.Text = "", []string{api.StateNotCurrent().What + ", so the active node and the in-sync replicas are unknown"}
+			out.Text = []string{api.StateNotCurrent().What + ", so the active node and the in-sync replicas are unknown"}
 		} else if b.Commits.HeldHere("", r.Service) != nil {
 			out.Text = append(out.Text, "another site owns "+r.Service+", so no replica here counts as in sync; see hanode site status")
 		}
@@ -188,7 +188,7 @@ func (b *Handlers) volumeNode(d *status.Data, v local.Copies) api.VolumeNode {
 	}
 	n.Copy = status.CopyOf(d, &st, d.Self)
 	n.State, n.Copy.Why = n.Copy.State, "" // it stands in n.Why
-	if n.State == "unknown" && st.Role == "standby" {
+	if n.State == "unknown" && st.Role == "standby" && d.Current {
 		n.State = "behind"
 	}
 	for _, r := range st.Replicas {
@@ -333,4 +333,13 @@ func (b *Handlers) dataOf(service string) (status.Data, error) {
 		d.Spec = b.LocalSpec(d.Spec)
 	}
 	return d, err
+}
+
+// newAnswer names the active node and the in-sync replicas, if this node knows them.
+func newAnswer(r *api.VolumeRequest, d *status.Data) *api.VolumeAnswer {
+	out := &api.VolumeAnswer{Action: r.Action, Service: r.Service, InSync: d.ShownInSync(), InSyncUnknown: !d.Current, Plan: r.Plan}
+	if d.Current {
+		out.Active = d.Active
+	}
+	return out
 }

@@ -42,3 +42,20 @@ func TestACopyThatWasJustDisconnectedIsWaitedFor(t *testing.T) {
 		t.Error("a copy that counts is taken")
 	}
 }
+
+type following struct{ ended }
+
+func (following) Status() (server.Status, time.Duration, string) {
+	return server.Status{Role: "standby"}, 0, ""
+}
+
+func TestANodeThatIsNotAdmittedDoesNotJudgeReplicas(t *testing.T) {
+	both := []string{"a", "b"}
+	d := &status.Data{Self: "b", Active: "a", InSync: both, Doubted: both}
+	if a := newAnswer(new(api.VolumeRequest), d); a.Active != "" || len(a.InSync) > 0 || !a.InSyncUnknown {
+		t.Errorf("the answer is %+v", a)
+	}
+	if n := new(Handlers).volumeNode(d, following{}); n.State != "unknown" {
+		t.Errorf("its own replica is %s", n.State)
+	}
+}
