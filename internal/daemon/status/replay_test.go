@@ -5,21 +5,19 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/daemontest"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/replication/server"
 )
 
 func TestARestartedDaemonDoesNotShowAPastHolderAsActive(t *testing.T) {
 	when := daemontest.Cases(t, newRig, func(r *rig) string {
-		r.EditService("db", func(s *state.Service) { s.Since = time.Now().UnixMilli() })
 		r.Restart()
 		c := r.Detail("db")
 		return "active:" + ServiceStatus(c, c.View(), c.State().ServiceByName("db")).Active + "$"
 	})
-	when("its own previous run", nil, "active:$")
 	when("a node that still serves", func(r *rig) { r.Grant("db", "b") }, "active:b$")
 	when("a node that has given it up", func(r *rig) {
 		r.Grant("db", "b")
@@ -38,4 +36,16 @@ func TestARestartedDaemonShowsNoReplicaAsInSync(t *testing.T) {
 	})
 	when("admitted", nil, "[a b] [a b] all")
 	when("not admitted", (*rig).Restart, "[] [] unknown")
+}
+
+// The grant has only just been replayed, so the node does not count as idle yet.
+func TestARestartedDaemonDoesNotShowItsPreviousRunAsActive(t *testing.T) {
+	daemontest.Cases(t, newRig, func(r *rig) string {
+		st := snapshot.CopyState(r.State())
+		self := st.MemberByName("a")
+		core := decide.New(decide.Config{ID: self.ID, Role: self.Role, Inc: 2}, r.Now(), st)
+		core.Restore(r.Now(), st)
+		c := snapshot.TakeDetail(core, st, r.Now(), time.Now(), func(string) bool { return true })
+		return "active:" + ServiceStatus(c, c.View(), st.ServiceByName("db")).Active + "$"
+	})("during the replay", nil, "active:$")
 }
