@@ -203,6 +203,7 @@ func (t *Tree) setXattr(op *replication.Op) error {
 		return err
 	}
 	defer t.release(n)
+	n.noCapabilities.Store(false)
 	fd, err := t.fd(n, pathFd)
 	if err != nil {
 		return err

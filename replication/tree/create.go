@@ -173,6 +173,7 @@ func (t *Tree) make(op *replication.Op, p *inode, pfd int, name string) (Stat, e
 	}
 	n := t.cache.add(op.ID, typ, kind, fd)
 	n.changed.Store(changedNone)
+	n.noCapabilities.Store(len(op.Data) == 0)
 	t.touch(n, op.Time)
 	t.release(n)
 	s.Mtime, s.Ctime = op.Time, op.Time

@@ -35,7 +35,8 @@ type inode struct {
 	inherit atomic.Int32
 	changed atomic.Int32 // whether it has changedXattr
 
-	writes atomic.Uint32
+	writes         atomic.Uint32
+	noCapabilities atomic.Bool // it was created without attributes, and none has been set since
 
 	mu  sync.Mutex // opening descriptors
 	fds [fdKinds]atomic.Int32

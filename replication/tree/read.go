@@ -172,6 +172,9 @@ func (t *Tree) Getxattr(id FileID, name string, buf []byte) (int, error) {
 }
 
 func (t *Tree) getxattr(n *inode, name string, buf []byte) (int, error) {
+	if name == capabilityXattr && n.noCapabilities.Load() { // the kernel asks for them at a file's first write and at each chown
+		return 0, unix.ENODATA
+	}
 	for _, kind := range [...]int{writeFd, readFd} {
 		if fd := n.fds[kind].Load(); fd >= 0 {
 			return unix.Fgetxattr(int(fd), name, buf)

@@ -8,11 +8,13 @@ import (
 	"github.com/hanode/hanode/replication"
 )
 
+const capabilityXattr = "security.capability"
+
 // setAttr sets what Valid names and nothing else: the kernel's own taking away of setuid bits by chown and truncate is undone, because the
 // active records it when it is wanted.
 //
-// Programs such as tar set the owner and the mode that a new file already has. Those system calls are skipped, because each costs
-// a transaction of the file system and an event for the Watcher.
+// A chown or chmod that would change nothing is skipped, because each costs a transaction of the file system and an event for
+// the Watcher. For example, tar sets the owner of every file that it creates.
 func (t *Tree) setAttr(op *replication.Op) (Stat, error) {
 	n, err := t.need(op.ID)
 	if err != nil {
@@ -59,7 +61,8 @@ func (t *Tree) setAttr(op *replication.Op) (Stat, error) {
 		if err := t.chmod(n, mode); err != nil {
 			return Stat{}, fail("chmod", op.ID, err)
 		}
-		modified = true
+		st.Mode = n.typ | mode
+		modified = modified || mode&unix.S_ISGID != 0 // the kernel may have dropped that bit
 	}
 	if op.Valid&replication.ValidAtime != 0 {
 		if err := setTimes(fd, op.Atime, omit); err != nil {
@@ -85,7 +88,7 @@ func (t *Tree) setAttr(op *replication.Op) (Stat, error) {
 
 // mayHaveCapabilities reports whether a chown could remove file capabilities, which it does even if the owner stays the same.
 func (t *Tree) mayHaveCapabilities(n *inode) bool {
-	_, err := t.getxattr(n, "security.capability", nil)
+	_, err := t.getxattr(n, capabilityXattr, nil)
 	return err != unix.ENODATA
 }
 
