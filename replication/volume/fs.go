@@ -370,17 +370,35 @@ func (v *FS) commitFreeing(op *replication.Op, freed int64) (a tree.Applied, err
 	return v.apply(op, t, freed)
 }
 
+// applyCall is a reusable closure for Config.Disk and Config.Bulk. A new one would cost two allocations per operation.
+type applyCall struct {
+	run    func() error
+	fs     *FS
+	op     *replication.Op
+	ticket Ticket
+	result tree.Applied
+}
+
+var applyCalls = sync.Pool{New: func() any {
+	c := new(applyCall)
+	c.run = func() (err error) { c.result, err = c.fs.tree.ApplyRecord(c.op, c.ticket); return err }
+	return c
+}}
+
 // apply brings an operation that the log has let go into the tree. bulk is how many bytes it frees or allots.
 func (v *FS) apply(op *replication.Op, t Ticket, bulk int64) (a tree.Applied, err error) {
-	do := func() (err error) { a, err = v.tree.ApplyRecord(op, t); return err }
+	call := applyCalls.Get().(*applyCall)
+	call.fs, call.op, call.ticket = v, op, t
 	switch {
 	case bulk > 0 && v.cfg.Bulk != nil:
-		err = v.cfg.Bulk(bulk, do)
+		err = v.cfg.Bulk(bulk, call.run)
 	case v.cfg.Disk != nil:
-		err = v.cfg.Disk(do)
+		err = v.cfg.Disk(call.run)
 	default:
-		err = do()
+		err = call.run()
 	}
+	a, *call = call.result, applyCall{run: call.run}
+	applyCalls.Put(call)
 	v.log.Done(t, err)
 	if err != nil {
 		// The others have it and we do not: our disk has failed. The log's owner was told.
