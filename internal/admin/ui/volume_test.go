@@ -18,3 +18,13 @@ func TestVolumeStatusTellsWhatATakeoverWouldWaitFor(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestVolumeStatusDistinguishesAnUnknownInSyncSetFromAnEmptyOne(t *testing.T) {
+	for unknown, want := range map[bool]string{true: "in sync: unknown", false: "in sync: none"} {
+		var b bytes.Buffer
+		Volume(&b, &api.VolumeAnswer{Service: "db", InSyncUnknown: unknown, Nodes: []api.VolumeNode{{Node: "b"}}}, Options{Width: 200})
+		if !strings.Contains(b.String(), want) {
+			t.Errorf("%q is missing in:\n%s", want, &b)
+		}
+	}
+}

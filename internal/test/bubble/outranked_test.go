@@ -76,6 +76,12 @@ func TestRestartFirstDoesNotPromoteAStaleStandby(t *testing.T) {
 		if remedy := api.AsError(err).Do; !strings.Contains(remedy, "--to b") {
 			w.Errorf("the remedy omits the target: %s", remedy)
 		}
+		request.To = ""
+		_, err = api.OpFailover.Call(w.Context(), nodes[1].Client, request, nil)
+		if time.Sleep(5 * time.Second); w.RunsOn("db") == "b" {
+			w.Fatal("without --to, the stale standby was promoted")
+		}
+		wantRefusal(w.T, err, api.CodeRefused, "may be outdated")
 		bubble.Do(nodes[1], api.OpFailover, api.MoveRequest{Service: "db", To: "b"})
 		awaitActive(w, "b")
 	})
