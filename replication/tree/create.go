@@ -171,9 +171,10 @@ func (t *Tree) make(op *replication.Op, p *inode, pfd int, name string) (Stat, e
 		t.unmake(pfd, name, typ)
 		return Stat{}, err
 	}
-	n := t.cache.add(op.ID, typ, kind, fd)
+	n := &inode{id: op.ID, typ: typ}
+	n.noCapabilities.Store(len(op.Data) == 0) // before a concurrent setXattr can find it
+	n = t.cache.add(n, kind, fd)
 	n.changed.Store(changedNone)
-	n.noCapabilities.Store(len(op.Data) == 0)
 	t.touch(n, op.Time)
 	t.release(n)
 	s.Mtime, s.Ctime = op.Time, op.Time

@@ -94,12 +94,12 @@ func (t *Tree) acquire(id FileID) (*inode, error) {
 		t.closeFd(fd)
 		return nil, fail("stat", id, err)
 	}
-	return t.cache.add(id, st.Mode&unix.S_IFMT, pathFd, fd), nil
+	return t.cache.add(&inode{id: id, typ: st.Mode & unix.S_IFMT}, pathFd, fd), nil
 }
 
-// add takes a new descriptor into the cache and gives its inode, acquired.
-func (c *cache) add(id FileID, typ uint32, kind int, fd int) *inode {
-	n := &inode{id: id, typ: typ}
+// add caches a new inode with its descriptor. It acquires and returns n, or the inode that another goroutine has added first.
+func (c *cache) add(n *inode, kind int, fd int) *inode {
+	id := n.id
 	for i := range n.fds {
 		n.fds[i].Store(-1)
 	}
