@@ -47,11 +47,16 @@ type device struct {
 	workers    sync.WaitGroup
 	readers    atomic.Int32 // workers that wait for a request
 	maxReaders int32
+	spares     atomic.Int32  // workers that wait to be resumed
+	resume     chan struct{} // wakes one of them
+	aborted    chan struct{} // closed when a read has failed
+	abort      sync.Once
 }
 
 // newDevice answers the INIT request of a file system that was just mounted with fd.
 func newDevice(fd int, v *FS, o *fuse.MountOptions) (*device, error) {
 	d := &device{point: v.cfg.Mount, protocol: fuse.NewProtocolServer(v, o), syncfs: v.sync, logger: v.logger, fd: fd, maxReaders: int32(readers(runtime.NumCPU()))}
+	d.resume, d.aborted = make(chan struct{}), make(chan struct{})
 	buf := buffers.Get().(*[bufferSize]byte)
 	defer buffers.Put(buf)
 	n, err := readRequest(fd, buf[:])
@@ -88,8 +93,8 @@ func (d *device) Serve() {
 	d.fd = -1
 }
 
-// work reads and answers requests. Any request may wait for another one, so the last reader starts
-// a new worker before it answers. A worker exits when enough others are reading.
+// work reads and answers requests. Any request may wait for another one, so the last reader resumes or starts
+// another worker before it answers.
 func (d *device) work() {
 	buf := buffers.Get().(*[bufferSize]byte)
 	defer buffers.Put(buf)
@@ -100,10 +105,15 @@ func (d *device) work() {
 			if err != unix.ENODEV {
 				d.logger.Error("cannot read from /dev/fuse", "err", err)
 			}
+			d.abort.Do(func() { close(d.aborted) })
 			return
 		}
 		if last {
-			d.workers.Go(d.work)
+			select {
+			case d.resume <- struct{}{}:
+			default:
+				d.workers.Go(d.work)
+			}
 		}
 		d.handle(buf[:], n)
 	}
@@ -112,12 +122,27 @@ func (d *device) work() {
 func (d *device) becomeReader() bool {
 	for {
 		n := d.readers.Load()
-		if n >= d.maxReaders {
-			return false
-		}
-		if d.readers.CompareAndSwap(n, n+1) {
+		if n < d.maxReaders && d.readers.CompareAndSwap(n, n+1) {
 			return true
 		}
+		if n >= d.maxReaders && !d.waitAsSpare() {
+			return false
+		}
+	}
+}
+
+// waitAsSpare keeps a few surplus workers, because a new one must first grow its stack. Even a single client needs them: it often
+// preempts the worker that replies to it. The result is false if the worker must exit.
+func (d *device) waitAsSpare() bool {
+	defer d.spares.Add(-1)
+	if d.spares.Add(1) > d.maxReaders {
+		return false
+	}
+	select {
+	case <-d.resume:
+		return true
+	case <-d.aborted:
+		return false
 	}
 }
 
