@@ -17,6 +17,8 @@ type SiteLock struct {
 
 	Unbar    *Remedy  `json:"unbar,omitempty"`    // lets this node take the service from the other site
 	Unlisted []string `json:"unlisted,omitempty"` // reachable in-sync nodes that the spec no longer lists
+
+	Rewinding string `json:"rewinding,omitempty"` // the service, or a member of its group, whose rewind prevents a site switchover
 }
 
 // SiteRelease is how a term ended in a planned move: no write was acknowledged after Last.

@@ -64,6 +64,9 @@ type SiteMove struct {
 func (sm *SiteMover) Prepare(ctx context.Context, verb string, r api.SiteMoveRequest, s *snapshot.Shared,
 	p api.Progress) (*SiteMove, error) {
 	m := &SiteMove{SiteMover: sm, verb: verb, r: r, s: s, p: p, began: sm.clock.Now()}
+	if l := s.Lock; l != nil && l.Rewinding != "" { // the log would refuse the Give (R9)
+		return nil, m.refuse(l.Rewinding+" is being rewound", "wait until the rewind has finished; if its node has failed, follow the remedy in hanode status")
+	}
 	prepare := m.prepareService
 	if s.Group != "" {
 		prepare = m.prepareGroup

@@ -115,6 +115,11 @@ func lockOf(c *decide.Core, v *state.Service) *api.SiteLock {
 			out.Unlisted = append(out.Unlisted, st.MemberName(n))
 		}
 	}
+	for _, m := range append(st.GroupOf(v), v) {
+		if m.Rewind.Running() {
+			out.Rewinding = m.Name
+		}
+	}
 	if out.Quorum && l.Ticket.Elsewhere() {
 		out.Unbar = unbar(c, v)
 	}

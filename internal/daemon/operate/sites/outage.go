@@ -51,11 +51,24 @@ func remedyFor(s survey.Views, sv *snapshot.Shared, v *api.SiteService, f peerFa
 	case !v.Serving.Quorum:
 		return withoutQuorum(s, sv, v, f)
 	case s.ServiceOf(v.Serving.Node, sv.Name).State == api.SiteUnconfirmed:
-		return whileUnconfirmed(s, sv, v, f)
+		return unlessRewinding(s, sv, f, whileUnconfirmed(s, sv, v, f))
 	case v.Serving.Unblock != nil:
 		return v.Serving.Unblock
 	}
-	return withWarnings(s, sv, wayForward(s, sv))
+	return unlessRewinding(s, sv, f, withWarnings(s, sv, wayForward(s, sv)))
+}
+
+// unlessRewinding replaces a site switchover that an unfinished rewind prevents (R9). The other members of a group get no remedy,
+// because only the remedy of the rewound service ends the rewind.
+func unlessRewinding(s survey.Views, sv *snapshot.Shared, f peerFacts, r *api.Remedy) *api.Remedy {
+	switch holder, found := s.HolderView(sv); {
+	case !found || holder.Lock.Rewinding == "" || !r.Is(api.OpSiteSwitchover.Operation):
+		return r
+	case holder.Lock.Rewinding != sv.Name:
+		return nil
+	}
+	manual := &api.SiteService{}
+	return withWarnings(s, sv, failoverRemedy(s, sv, manual, f, "This is necessary because an unfinished rewind prevents a site switchover."))
 }
 
 func ifLost(site string) string {
@@ -78,7 +91,7 @@ func withWarnings(s survey.Views, sv *snapshot.Shared, r *api.Remedy) *api.Remed
 	}
 	if holder, found := s.HolderView(sv); found && r.CanLoseData && len(holder.Lock.Unlisted) > 0 {
 		r.Text = fmt.Sprintf("First add %s to the nodes of %s again (hanode spec edit), because its replica was in sync. As a last resort: %s", holder.Lock.Unlisted[0], sv.Name, r.Text)
-	} else if l := holder.Lock; found && r.CanLoseData && r.Is(api.OpSiteSwitchover.Operation) && l.LastActive != "" && !l.LastActiveUp {
+	} else if l := holder.Lock; found && r.CanLoseData && (r.Is(api.OpSiteSwitchover.Operation) || l.Rewinding != "") && l.LastActive != "" && !l.LastActiveUp {
 		r.Text = fmt.Sprintf("First try to start %s, which was active and may have newer writes. As a last resort: %s", l.LastActive, r.Text)
 	}
 	used := s.CopyOf(r.Node, sv.Name, r.Node)

@@ -35,7 +35,7 @@ func wayForward(s survey.Views, sv *snapshot.Shared) *api.Remedy {
 	mayForce := local != nil && (!l.LastActiveUp || l.LastActive == local.Node)
 	mayMove := remote != nil && s.Fits(sv, remote) && (!l.Sticky || l.LastActiveUp || l.LastActive == "")
 	move := api.SiteMoveRequest{Service: sv.Name, To: sv.Other, AcceptLoss: !lossless}
-	if mayForce && (!mayMove || !lossless && preferable(local, remote)) {
+	if mayForce && (!mayMove || !lossless && preferable(local, remote) || l.Rewinding == sv.Name && !preferable(remote, local)) {
 		return cmp.Or(unbarFirst(s, sv, local), remedyOn(local, true, admit.ForceCommand(sv.Name, local.Node, l.LastActive)))
 	}
 	switch first := unbarFirst(s, sv, remote); {
