@@ -32,7 +32,17 @@ func TestTheRemedyWorksAfterANodeIsLostDuringARewind(t *testing.T) {
 				}
 				w.Must(s.on["c"].WriteFile("$DIR/db/last", "newest"))
 				time.Sleep(5 * time.Second)
-				loseDuringRewind(s)
+
+				// c loses power as soon as it has been promoted for the rewind.
+				go bubble.Try(s.on["c"], api.OpRewindTo, api.RewindToRequest{Service: "db", When: "good"})
+				for began := time.Now(); s.on["c"].State().ServiceByName("db").Rewind.Pending().Attempt == 0; time.Sleep(500 * time.Microsecond) {
+					if time.Since(began) > 5*time.Second {
+						w.Fatal("the rewind has not begun")
+					}
+				}
+				s.on["c"].PowerOff()
+				w.Heal()
+				time.Sleep(20 * time.Second)
 
 				for _, plan := range []bool{true, false} {
 					_, err := bubble.Try(s.on["a"], api.OpSiteSwitchover, api.SiteMoveRequest{Order: api.Order{Plan: plan}, Service: moved, To: "paris", AcceptLoss: true})
@@ -64,17 +74,4 @@ func TestTheRemedyWorksAfterANodeIsLostDuringARewind(t *testing.T) {
 			})
 		})
 	}
-}
-
-// loseDuringRewind powers c off as soon as it has been promoted for a rewind.
-func loseDuringRewind(s *movingSites) {
-	go bubble.Try(s.on["c"], api.OpRewindTo, api.RewindToRequest{Service: "db", When: "good"})
-	for began := time.Now(); s.on["c"].State().ServiceByName("db").Rewind.Pending().Attempt == 0; time.Sleep(500 * time.Microsecond) {
-		if time.Since(began) > 5*time.Second {
-			s.Fatal("the rewind has not begun")
-		}
-	}
-	s.on["c"].PowerOff()
-	s.Heal()
-	time.Sleep(20 * time.Second)
 }
