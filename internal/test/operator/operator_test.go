@@ -72,6 +72,13 @@ func TestFixedSeeds(t *testing.T) {
 	}
 }
 
+func TestRevertedVolumeCanBeAddedAgain(t *testing.T) {
+	tier.Cluster(t)
+	if totals := runAndJudge(t, Config{Seeds: []uint64{revertedVolumeSeed}}); totals[remedyRelease] == 0 {
+		t.Error("apply did not advise releasing the files of the reverted volume")
+	}
+}
+
 // TestFixedLifecycleSeeds begins with the seeds that find faults in release b047245f. The others add further kinds of steps.
 func TestFixedLifecycleSeeds(t *testing.T) {
 	tier.Cluster(t)

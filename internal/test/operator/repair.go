@@ -97,7 +97,11 @@ func (s *scenario) rebuild(up bool) {
 	full := s.spec
 	full.nodes, full.remote, full.remoteNodes = names(s.nodesAt(full.home)), s.linked, nil
 	if len(full.nodes) > 0 && s.linked && (s.specText(full) != s.specText(s.spec) || s.specReverted()) {
-		s.apply(full, true)
+		for range s.machines { // each refusal may name another node
+			if s.apply(full, true) || !s.releaseAsAdvised(full) {
+				break
+			}
+		}
 	}
 	if up && !s.within(12*time.Second, time.Second, s.healthy) { // a replica with unique data waits for the operator
 		s.audit()

@@ -74,7 +74,9 @@ func play(j job) Result {
 			return
 		}
 		first := situations[j.Seed%uint64(len(situations))]
-		s.build(first)
+		if s.build(first); j.Seed == revertedVolumeSeed {
+			s.loseSiteWithNewVolume()
+		}
 		for i := range j.Episodes {
 			s.reseed(i + 1)
 			if i == 0 {

@@ -63,6 +63,51 @@ func (s *scenario) changeVolumesWhileHealthy() {
 	}
 }
 
+// revertedVolumeSeed runs loseSiteWithNewVolume before its random episodes.
+const revertedVolumeSeed = firstLifeSeed - 2
+
+// loseSiteWithNewVolume adds a volume that the second site never learns of. The site failover reverts the spec, and the files stay behind.
+func (s *scenario) loseSiteWithNewVolume() {
+	completeUntil, _ := s.remoteUsable()
+	s.cutWAN()
+	next := s.spec
+	next.extra = append(slices.Clip(next.extra), "unreplicated")
+	s.apply(next, true)
+	s.serves(patience)
+	s.letRun(3 * time.Second)
+	s.requireSiteFailover(completeUntil)
+	s.bootAll()
+	s.healNetwork()
+	s.within(patience, time.Second, s.specReverted)
+	s.repair()
+	if sv, _, _ := s.status(s.active()); len(sv.Volumes) != 1+len(next.extra) {
+		s.violated(noWayForward, "no remedy adds the reverted volume again")
+	}
+}
+
+const remedyRelease = "remedy: release the files of a reverted volume"
+
+// releaseAdvice finds the volume and the node in both refusals: the validation error, and the risk of the plan.
+var releaseAdvice = regexp.MustCompile(`volume (?:release db/)?(\S+) (?:--to DIR|is empty there and has files) on (\w+)`)
+
+// releaseAsAdvised moves away the files that keep a spec from adding a volume again, and reports whether it moved any.
+func (s *scenario) releaseAsAdvised(next spec) (released bool) {
+	on := s.console(s.holder())
+	if on == nil {
+		return false
+	}
+	res := s.exec(on, "apply", s.specFile(s.specText(next)), "--plan")
+	for _, advice := range releaseAdvice.FindAllStringSubmatch(unwrap(string(res.Stderr)+string(res.Stdout)), -1) {
+		m := s.machine(advice[2])
+		to := "/srv/released-" + advice[1] // on the file system of the volume
+		if s.counted("volume release", s.show(m, "volume", "release", service+"/"+advice[1], "--to", to, "--yes").Exit) {
+			s.count(remedyRelease)
+			released = true
+		}
+	}
+	return released
+}
+
 var extraMountPattern = regexp.MustCompile(" " + extraPrefix + `(\S+) fuse`)
 
 // mountedExtras returns the names of the further volumes on this node.
