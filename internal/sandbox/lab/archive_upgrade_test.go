@@ -44,6 +44,8 @@ func TestAReleasedClusterGetsAnArchive(t *testing.T) {
 	servesAndWrites := func(host, file string) {
 		t.Helper()
 		if o.protects("db"); o.dbActive() != host {
+			// A released leader on b refuses the move until the heartbeat of a has reported that a is ready.
+			o.types(nodeB, "hanode wait db --for protected --timeout 50s")
 			o.types(nodeA, "hanode switchover db --yes --to "+host)
 		}
 		files = append(files, file)
