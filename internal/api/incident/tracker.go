@@ -55,6 +55,7 @@ type known struct {
 	partners  []string // its nodes, and its other site
 	downSince time.Time
 	unserved  time.Time // about when it stopped serving; unlike downSince, this includes restarts in place
+	downAway  time.Time // since when the other site has reported it down; this outlasts the contact with that site
 	latest    *record   // the last incident that affected it
 	moved     *record   // the last incident in which it failed over
 	handover  *Move     // its last move, if a daemon that was stopping made it and no incident has mentioned it yet
@@ -336,6 +337,11 @@ func (t *Tracker) observeServices(s *api.Status) {
 		} else if k.unserved.IsZero() {
 			k.unserved = now.Add(-min(now.Sub(t.observed), downAfter) / 2) // between this sample and the previous one
 		}
+		if fine {
+			k.downAway = time.Time{}
+		} else if v.State == api.StateAway {
+			k.downAway = cmp.Or(k.downAway, k.unserved)
+		}
 		if o != nil && !o.isOpen() && now.Sub(o.Until) < blip { // without checks, even a program that exits at once is ready for a moment
 			brief := clients != api.ClientsServed
 			o.Brief, t.changed = brief, t.changed || brief != o.Brief
@@ -446,6 +452,9 @@ func (t *Tracker) affect(r *record, service, from string, since, now time.Time) 
 	o := r.outageOf(service)
 	switch {
 	case o == nil:
+		if down := t.service(service).downAway; r.Cause == api.CauseSite && !down.IsZero() && down.Before(since) {
+			since = down
+		}
 		o = &outage{Name: service, From: from, Began: since, Since: since, Clients: api.ClientsDown}
 		r.Services, r.byService[service] = append(r.Services, o), o
 	case !o.isOpen():

@@ -268,6 +268,29 @@ func TestALostSiteKeepsTheLossOfItsFailover(t *testing.T) {
 	equal(t, "after the failover", w.only().Summary+" "+w.only().Lost, "s1 failed over to b. s1 was down for about 11 s, or less if paris served clients while it was unreachable. Data lost: at most the last 2s of writes at paris.")
 }
 
+func TestTheOutageOfALostSiteIncludesTheTimeThatItReportedTheServiceDown(t *testing.T) {
+	down := api.Service{Name: "s1", State: api.StateAway, Site: "paris", Protection: api.Down, OwnerState: api.StateFailed}
+	served := api.Service{Name: "s1", State: api.StateAway, Site: "paris", Protection: api.Degraded, OwnerState: api.StateActive}
+	for want, last := range map[time.Duration]api.Service{41 * time.Second: down, 11 * time.Second: served} {
+		w := newWorld(t, "b", 1)
+		v := &w.status.Services[0]
+		*v = down
+		w.pass(25 * time.Second)
+		*v = last
+		w.pass(5 * time.Second)
+		v.Protection, v.OwnerState = api.Degraded, ""
+		w.status.Cluster.UnreachableSites = []api.UnreachableSite{{Name: "paris", LastSeen: api.At(w.now)}}
+		w.pass(10 * time.Second)
+		w.Moved(Move{Service: "s1", From: "paris", To: "lyon", Reason: SiteLost, Decision: "D-50", Zero: w.now}, w.now)
+		v.LastMove = &api.LastMove{}
+		w.move(v, Planned, "b", time.Second)
+		w.pass(2 * time.Second)
+		if got := w.only().LongestOutageMs.D(); (got - want).Abs() > time.Second {
+			t.Errorf("last reported as %s: the outage is %v, want %v", last.OwnerState, got, want)
+		}
+	}
+}
+
 func TestAFlappingAlarmAndALongHistoryAreBounded(t *testing.T) {
 	w := newWorld(t, "b", 40)
 	for range 20 {
