@@ -11,6 +11,7 @@ import (
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/daemon/disks"
+	"github.com/hanode/hanode/internal/daemon/membership"
 	"github.com/hanode/hanode/internal/daemon/status"
 )
 
@@ -97,9 +98,10 @@ func (b *Checker) unfitAdditions(is *cluster.ServiceSpec, k *disks.Kept) (out []
 			}
 		case joins && first == b.Self && len(is.Remotes) > 0:
 			p.What = "it would start with existing files, which the replication lag of the second site does not account for"
-			p.Remedy = "remove the remote block, add the volume, and add that block again, each with its own apply"
+			p.Remedy = addWithoutRemote(st, is)
 			if had.Backing != "" { // a restored node has no record of the volume, and cannot release it
-				p.Remedy += fmt.Sprintf(". Or run hanode volume release %s/%s --to DIR on %s, add the volume empty, and copy the files from DIR into it", is.Name, v.Name, b.Self)
+				p.Remedy = fmt.Sprintf("run hanode volume release %s/%s --to DIR on %s and on every other node that had the volume, "+
+					"add the volume empty, and copy the files from DIR into it. Or %s", is.Name, v.Name, b.Self, p.Remedy)
 			}
 		default:
 			continue
@@ -107,6 +109,19 @@ func (b *Checker) unfitAdditions(is *cluster.ServiceSpec, k *disks.Kept) (out []
 		out = append(out, p)
 	}
 	return out
+}
+
+// addWithoutRemote is the remedy that adds a volume with this site's files while the service has no second site.
+func addWithoutRemote(st *state.State, sv *cluster.ServiceSpec) string {
+	steps := "remove the remote block"
+	if site := membership.SiteOf(st); sv.Home != "" && sv.Home != site {
+		steps += " and list only nodes of " + site
+	}
+	steps += ", add the volume, and add the other site again, each with its own apply"
+	if v := st.ServiceByName(sv.Name); v != nil && v.Lock.Ticket.Elsewhere() { // only the owner can change the service
+		return fmt.Sprintf("move %s to %s with hanode site switchover %[1]s, and there %[3]s", sv.Name, membership.SiteOf(st), steps)
+	}
+	return steps
 }
 
 // StartOn is the remedy that makes the added volumes of a service start from the files on a node. For active, see state.State.FirstReplica.

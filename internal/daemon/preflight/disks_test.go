@@ -8,6 +8,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/daemontest"
 	"github.com/hanode/hanode/internal/daemon/disks"
@@ -78,6 +79,24 @@ func TestReleaseIsSuggestedOnlyForAVolumeThatTheNodeKnows(t *testing.T) {
 		got := b.unfitAdditions(specOf(sv).Service("db"), &disks.Kept{Had: had})
 		if len(got) != 1 || strings.Contains(got[0].Remedy, "volume release") != (had != nil) {
 			t.Errorf("with the record %v: got %+v", had, got)
+		}
+	}
+}
+
+func TestRemovingTheRemoteBlockIsSuggestedWithItsPrerequisites(t *testing.T) {
+	for _, away := range []bool{false, true} {
+		for _, home := range []string{"", "lyon"} {
+			b, members := newChecker(t, daemontest.DB)
+			if away {
+				members.Edit(func(st *state.State) { st.ServiceByName("db").Lock.Ticket = ticket.Record{Phase: ticket.Away, Other: "lyon"} })
+			}
+			sv := withVolumes(t, "db", "data", "more")
+			sv.Remotes, sv.Home = []cluster.RemoteSpec{{Site: "lyon"}}, home
+			must(t, os.Mkdir(sv.Volumes[1].Backing+"/header", 0o700))
+			got := b.unfitAdditions(specOf(sv).Service("db"), &disks.Kept{})
+			if len(got) != 1 || strings.Contains(got[0].Remedy, "site switchover db") != away || strings.Contains(got[0].Remedy, "list only nodes") != (home != "") {
+				t.Errorf("away %v, home %q: got %+v", away, home, got)
+			}
 		}
 	}
 }

@@ -107,6 +107,8 @@ func TestResync(t *testing.T) {
 func TestResyncOverwritesAProtectedReplicaOnlyWithDiscard(t *testing.T) {
 	try := action(t, api.VolumeResync, outOfSync)
 	try("histories are not trusted", request{}, `refused~data is at risk*read-only mount on a`, protected)
+	try("a removed volume has no mount", request{}, `refused~mount on a. The removed volume logs*release db/logs --to DIR on a`, protected,
+		keeps(disks.Kept{Had: map[string]disks.Place{"data": {}, "logs": {}}}))
 	try("a neighbor is trusted", request{}, `refused~lyon was restored | !refused~at risk`, rolledBack,
 		Inventory("a 5", "b 5", "x 9"))
 	try("another replica has the data", request{}, `refused~it has newer writes*--discard db`, protected, Inventory("a 5", "b 5"))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/daemontest"
 	"github.com/hanode/hanode/internal/daemon/local"
 	"github.com/hanode/hanode/replication/loss"
 	"github.com/hanode/hanode/replication/server"
@@ -28,7 +29,8 @@ func (singleReplica) Inventory(_ context.Context, service string) loss.Inventory
 }
 
 func TestARebuildUsesTheCurrentStatusOfTheReplica(t *testing.T) {
-	b := &Handlers{Deps{Self: "b", Replicas: singleReplica{}, Sites: singleReplica{}}}
+	b := &Handlers{Deps{Self: "b", StateDir: t.TempDir(), Cluster: daemontest.New(t, daemontest.Config{Spec: daemontest.DB}),
+		Replicas: singleReplica{}, Sites: singleReplica{}}}
 	const diverged = "it has writes of its own"
 	for cached, current := range map[string]string{"": diverged, diverged: ""} {
 		c := new(cachedReplica)

@@ -3,12 +3,17 @@ package volumes
 import (
 	"context"
 	"fmt"
+	"maps"
+	"path/filepath"
 	"slices"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/commit"
+	"github.com/hanode/hanode/internal/daemon/disks"
 	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/local"
+	"github.com/hanode/hanode/internal/daemon/status"
 	"github.com/hanode/hanode/replication/loss"
 )
 
@@ -21,6 +26,8 @@ type rebuild struct {
 	own     loss.Replica
 	active  *loss.Replica // nil: no reachable replica accepts writes
 	whyHeld string        // why this replica refuses to follow; "": it does not
+
+	unmounted string // advice about the files of removed volumes
 }
 
 func (b *Handlers) examine(ctx context.Context, r *api.VolumeRequest, copies local.Copies) *rebuild {
@@ -32,6 +39,7 @@ func (b *Handlers) examine(ctx context.Context, r *api.VolumeRequest, copies loc
 			x.active = k
 		}
 	}
+	x.unmounted = b.whereRemovedVolumesAre(r.Service)
 	copies.Refresh(ctx)
 	if st, _, why := copies.Status(); why == "" {
 		x.whyHeld = st.Own.Why
@@ -43,6 +51,18 @@ func (b *Handlers) examine(ctx context.Context, r *api.VolumeRequest, copies loc
 		x.distrustSource(b.Sites.RolledBack(r.Service))
 	}
 	return x
+}
+
+// whereRemovedVolumesAre returns a sentence for each volume that has files on this node, but no mount, because the spec no longer has it.
+func (b *Handlers) whereRemovedVolumesAre(service string) (text string) {
+	d, _ := status.DataOf(b.Cluster.Snapshot(), service)
+	k, _ := disks.Read(filepath.Join(b.StateDir, "volumes", service+".json")) // without a record, no removed volume is known
+	for _, name := range slices.Sorted(maps.Keys(k.Had)) {
+		if !k.Had[name].Adopted && !slices.Contains(cluster.VolumeNames(d.Spec.Volumes), name) {
+			text += fmt.Sprintf(". The removed volume %s is not mounted: keep its files with hanode volume release %s/%[1]s --to DIR on %[3]s", name, service, b.Self)
+		}
+	}
+	return text
 }
 
 // distrustSource handles a held replica whose data the histories claim to be safe on its source. A site
@@ -150,7 +170,7 @@ func (x *rebuild) advice() string {
 		return "to keep its files, first copy them from the subdirectory tree of each backing directory on " + x.Self
 	case !x.own.Usable() || x.whyHeld == "" && newest != nil && newest.Node != x.Self:
 	case x.active != nil && (x.active.Site == x.own.Site || neighborFollows):
-		return "to keep its files, first copy them from the volume's read-only mount on " + x.Self
+		return "to keep its files, first copy them from the volume's read-only mount on " + x.Self + x.unmounted
 	case x.Commits.HeldHere("", service) != nil && otherSiteAnswers:
 		return "to continue from this replica, run " + api.OpSiteSwitchover.Command(api.SiteMoveRequest{Service: service, To: x.own.Site, AcceptLoss: true}).String()
 	}
