@@ -360,8 +360,11 @@ func Release(backing, to string) error {
 	if err := unix.Stat(tree, &st); err != nil {
 		return fmt.Errorf("cannot release %s: %w", tree, err)
 	}
-	if err := unix.Stat(filepath.Dir(to), &up); err != nil || up.Dev != st.Dev {
-		return fmt.Errorf("cannot release %s: %s is on another file system (%v); choose a directory on the same file system, because the files are moved by renaming", backing, to, err)
+	if err := unix.Stat(filepath.Dir(to), &up); err != nil {
+		return fmt.Errorf("cannot release %s: %s: %w; create that directory first", backing, filepath.Dir(to), err)
+	}
+	if up.Dev != st.Dev {
+		return fmt.Errorf("cannot release %s: %s is on another file system; choose a directory on the same file system, because the files are moved by renaming", backing, to)
 	}
 	if mounts := mountsBelow(to); len(mounts) > 0 {
 		return fmt.Errorf("cannot release %s: %s is mounted; stop the service first (%w)", backing, mounts[0], unix.EBUSY)

@@ -96,6 +96,11 @@ func TestADirectoryBecomesAVolumeAndAPlainDirectoryAgain(t *testing.T) {
 			t.Errorf("the adopted tree:\n%s\nnot\n%s", got, before)
 		}
 		must(t, unix.Setxattr(backing+"/tree/g", changedXattr, make([]byte, 8), 0)) // as FlushTimes does
+		for to, want := range map[string]string{from + "-missing/dir": "create that directory first", "/proc/released": "another file system; choose"} {
+			if err := Release(backing, to); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("release to %s: got %v, want %q", to, err, want)
+			}
+		}
 		must(t, Release(backing, from))
 		if got := listing(from); got != before {
 			t.Errorf("after the release:\n%s\nnot\n%s", got, before)
