@@ -16,7 +16,7 @@ var (
 	byMember = []string{"service", "member"}
 	byVolume = []string{"service", "volume"}
 
-	volumeInSync   = prometheus.NewDesc("hanode_volume_in_sync", "1 if the member's replica is in sync and can be promoted.", byMember, nil)
+	volumeInSync   = prometheus.NewDesc("hanode_volume_in_sync", "1 if the member's replica is in the in-sync set, even if the member is down.", byMember, nil)
 	volumePosition = prometheus.NewDesc("hanode_volume_position", "Sequence number of the latest operation in this node's replica.", []string{"service"}, nil)
 	volumeLagOps   = prometheus.NewDesc("hanode_volume_lag_operations", "Number of operations by which the member's replica is behind, as seen by the active node.", byMember, nil)
 	volumeLagBytes = prometheus.NewDesc("hanode_volume_lag_bytes", "Number of bytes by which the member's replica is behind.", byMember, nil)
