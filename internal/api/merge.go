@@ -36,6 +36,8 @@ type FileVersion struct {
 	Gone      bool  `json:"gone"`
 	SizeBytes int64 `json:"size_bytes"`
 	Changed   Time  `json:"changed"`
+
+	SizeUnknown bool `json:"size_unknown,omitempty"` // the set has only the operations on the file
 }
 
 // SetPiece is a piece of a part of a set, on its way to the node that merges it.

@@ -37,8 +37,9 @@ type Past struct {
 
 // Version is how one side has left the files of a change.
 type Version struct {
-	Gone       bool
-	Size, Time int64
+	Gone        bool
+	Size, Time  int64
+	SizeUnknown bool
 }
 
 // Change is what their side did to one file, or to files that followed each other under a name.
@@ -294,6 +295,7 @@ func (d *decider) describe(c *Change) {
 		c.Operations, c.Theirs.Time = c.Operations+f.Count, max(c.Theirs.Time, f.Last)
 		if d.survives(id) {
 			c.Theirs.Gone, c.Theirs.Size = false, c.Theirs.Size+f.Size
+			c.Theirs.SizeUnknown = c.Theirs.SizeUnknown || !f.Sized
 		}
 		if seeOurs(d.ourFile(id)); f.Born {
 			born++

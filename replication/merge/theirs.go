@@ -42,6 +42,7 @@ type TheirFile struct {
 	// The caller fills these in from the listing of the set.
 	Path   string // "": not known
 	Size   int64
+	Sized  bool  // the listing has its size
 	Kept   bool  // the set has all that is needed to make it anew
 	AtFork int64 // its change time at the fork; 0: see Theirs.Quiet
 }

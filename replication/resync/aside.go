@@ -350,6 +350,9 @@ func (a *aside) checkRoom() error {
 	return nil
 }
 
+// kindUnknownVolume is the kind of a file whose volume was no longer part of the service.
+const kindUnknownVolume = "unknown volume"
+
 // keep describes a file and copies its content.
 func (a *aside) keep(ctx context.Context, k fileKey, f *AsideFile) error {
 	t := a.tree(k.volume)
@@ -357,7 +360,7 @@ func (a *aside) keep(ctx context.Context, k fileKey, f *AsideFile) error {
 		if a.required(k.volume) && !slices.Contains(a.set.LeftIn, f.Volume) {
 			a.set.LeftIn = append(a.set.LeftIn, f.Volume)
 		}
-		f.Kind = "unknown volume"
+		f.Kind = kindUnknownVolume
 		f.Omitted = "its volume was removed from the service; the file is in that volume's backing directory"
 		return nil
 	}

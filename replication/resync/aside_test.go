@@ -147,6 +147,18 @@ func TestContentBeyondTheBoundIsListedAsOmitted(t *testing.T) {
 	}
 }
 
+func TestRestoreSaysWhereTheFilesOfARemovedVolumeAre(t *testing.T) {
+	opt, _, _ := diverged(t)
+	opt.Trees = nil
+	s, err := SetAside(t.Context(), opt)
+	must(t, err)
+	for which, want := range map[string]string{"d/renamed": "volume release", "data:d/renamed": "volume release", "logs:d/renamed": "does not contain"} {
+		if _, err := Restore(t.Context(), opt.Dir, s.Name, which, opt.Dir+"-x"); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", which, err, want)
+		}
+	}
+}
+
 func TestADamagedListingIsNotLeftOut(t *testing.T) {
 	opt, _, _ := diverged(t)
 	s, err := SetAside(context.Background(), opt)

@@ -16,7 +16,11 @@ func merged(w io.Writer, m *api.Merged, o Options) {
 		if v.Gone {
 			return "does not exist"
 		}
-		return human.Bytes(v.SizeBytes) + ", changed " + o.clock(v.Changed.Time, toSecond)
+		size := human.Bytes(v.SizeBytes)
+		if v.SizeUnknown {
+			size = "size unknown"
+		}
+		return size + ", changed " + o.clock(v.Changed.Time, toSecond)
 	}
 	const row = "%-7s  %-8s  %s\n"
 	if len(m.Changes) > 0 {

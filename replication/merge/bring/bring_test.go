@@ -198,6 +198,23 @@ func TestTheNewerVersionWins(t *testing.T) {
 	f.reads("d/x", "x+ours")
 }
 
+func TestASizeThatTheSetDoesNotListIsUnknown(t *testing.T) {
+	for _, listed := range []bool{true, false} {
+		f := newFork(t, twoFiles)
+		f.ours.does("create", "new", "ours")
+		f.theirs.does("create", "new", "theirs")
+		if !listed {
+			clear(f.theirs.touched)
+		}
+		f.setAside()
+		res, err := f.tries(Options{})
+		must(t, err)
+		if len(res.Changes) != 1 || res.Changes[0].Theirs.SizeUnknown == listed {
+			t.Errorf("listed %v: got %+v", listed, res.Changes)
+		}
+	}
+}
+
 func TestFilesOfADatabaseComeBackOnlyByOrder(t *testing.T) {
 	f := newFork(t, func(s *side) {
 		twoFiles(s)

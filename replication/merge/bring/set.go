@@ -100,7 +100,8 @@ func openSet(fetch Fetch, numberIn func(*resync.Set) uint8) (*Set, error) {
 		}
 		s.listed[l.ID] = l
 		f.Size, f.AtFork, f.Dir = l.Size, l.AtFork, f.Dir || fileTypes[l.Kind] == unix.S_IFDIR
-		f.Kept = fileTypes[l.Kind] != 0 && l.Omitted == ""
+		f.Sized = fileTypes[l.Kind] != 0
+		f.Kept = f.Sized && l.Omitted == ""
 		if n := len(l.Paths); n > 0 && filepath.IsLocal(l.Paths[n-1]) {
 			f.Path = filepath.Clean(l.Paths[n-1])
 		}

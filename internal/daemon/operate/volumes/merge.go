@@ -250,7 +250,7 @@ func listChanges(res *bring.Result, all bool) *api.Merged {
 		return slices.Index([]bool{c.Verdict == merge.Open, c.Collision != "", true}, true)
 	}
 	version := func(v merge.Version) api.FileVersion {
-		out := api.FileVersion{Gone: v.Gone, SizeBytes: v.Size}
+		out := api.FileVersion{Gone: v.Gone, SizeBytes: v.Size, SizeUnknown: v.SizeUnknown}
 		if v.Time != 0 {
 			out.Changed = api.At(replication.Clock(v.Time))
 		}
