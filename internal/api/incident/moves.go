@@ -66,6 +66,9 @@ func (t *Tracker) Moved(m Move, now time.Time) {
 	if o.Decision == "" && o.Relapses == 0 && m.Zero.Sub(o.Since) < time.Second { // the decision knows better than a sample
 		o.Began, o.Since = m.Zero, m.Zero
 	}
+	if down := k.downAway; m.Reason == SiteLost && o.Relapses == 0 && o.Since.Sub(down.last) <= sameFault && down.first.Before(o.Since) {
+		o.Began, o.Since = down.first, down.first // it was down already when its site was lost
+	}
 	o.To, o.Epoch, o.Clients, o.Zero = m.To, m.Epoch, api.ClientsDown, m.Zero
 	if o.Sites = o.Sites || m.Reason == SiteLost; r.Blackout && o.From == "" {
 		o.From = m.From

@@ -54,11 +54,11 @@ type Tracker struct {
 type known struct {
 	partners  []string // its nodes, and its other site
 	downSince time.Time
-	unserved  time.Time // about when it stopped serving; unlike downSince, this includes restarts in place
-	downAway  time.Time // since when the other site has reported it down; this outlasts the contact with that site
-	latest    *record   // the last incident that affected it
-	moved     *record   // the last incident in which it failed over
-	handover  *Move     // its last move, if a daemon that was stopping made it and no incident has mentioned it yet
+	unserved  time.Time                       // about when it stopped serving; unlike downSince, this includes restarts in place
+	downAway  struct{ first, last time.Time } // the reports of the other site that it is down there
+	latest    *record                         // the last incident that affected it
+	moved     *record                         // the last incident in which it failed over
+	handover  *Move                           // its last move, if a daemon that was stopping made it and no incident has mentioned it yet
 }
 
 // NewTracker returns the tracker of a node. saved is the result of an earlier Save, or nil. If it cannot be read,
@@ -199,7 +199,7 @@ func (t *Tracker) rewind(by time.Duration) {
 		}
 	}
 	for _, k := range t.services {
-		shift(&k.downSince)
+		shift(&k.downSince, &k.unserved, &k.downAway.first, &k.downAway.last)
 	}
 	shift(&t.observed)
 	t.changed = true
@@ -338,9 +338,12 @@ func (t *Tracker) observeServices(s *api.Status) {
 			k.unserved = now.Add(-min(now.Sub(t.observed), downAfter) / 2) // between this sample and the previous one
 		}
 		if fine {
-			k.downAway = time.Time{}
-		} else if v.State == api.StateAway {
-			k.downAway = cmp.Or(k.downAway, k.unserved)
+			k.downAway.last = time.Time{}
+		} else if v.State == api.StateAway && clients == api.ClientsDown {
+			if now.Sub(k.downAway.last) > sameFault {
+				k.downAway.first = k.unserved
+			}
+			k.downAway.last = now
 		}
 		if o != nil && !o.isOpen() && now.Sub(o.Until) < blip { // without checks, even a program that exits at once is ready for a moment
 			brief := clients != api.ClientsServed
@@ -452,9 +455,6 @@ func (t *Tracker) affect(r *record, service, from string, since, now time.Time) 
 	o := r.outageOf(service)
 	switch {
 	case o == nil:
-		if down := t.service(service).downAway; r.Cause == api.CauseSite && !down.IsZero() && down.Before(since) {
-			since = down
-		}
 		o = &outage{Name: service, From: from, Began: since, Since: since, Clients: api.ClientsDown}
 		r.Services, r.byService[service] = append(r.Services, o), o
 	case !o.isOpen():

@@ -271,14 +271,15 @@ func TestALostSiteKeepsTheLossOfItsFailover(t *testing.T) {
 func TestTheOutageOfALostSiteIncludesTheTimeThatItReportedTheServiceDown(t *testing.T) {
 	down := api.Service{Name: "s1", State: api.StateAway, Site: "paris", Protection: api.Down, OwnerState: api.StateFailed}
 	served := api.Service{Name: "s1", State: api.StateAway, Site: "paris", Protection: api.Degraded, OwnerState: api.StateActive}
-	for want, last := range map[time.Duration]api.Service{41 * time.Second: down, 11 * time.Second: served} {
+	unknown := api.Service{Name: "s1", State: api.StateAway, Site: "paris", Protection: api.Degraded}
+	for last, want := range map[*api.Service]time.Duration{&down: 96 * time.Second, &served: 11 * time.Second, &unknown: 11 * time.Second} {
 		w := newWorld(t, "b", 1)
 		v := &w.status.Services[0]
 		*v = down
 		w.pass(25 * time.Second)
-		*v = last
-		w.pass(5 * time.Second)
-		v.Protection, v.OwnerState = api.Degraded, ""
+		*v = *last
+		w.pass(time.Minute)
+		*v = unknown
 		w.status.Cluster.UnreachableSites = []api.UnreachableSite{{Name: "paris", LastSeen: api.At(w.now)}}
 		w.pass(10 * time.Second)
 		w.Moved(Move{Service: "s1", From: "paris", To: "lyon", Reason: SiteLost, Decision: "D-50", Zero: w.now}, w.now)
@@ -286,7 +287,7 @@ func TestTheOutageOfALostSiteIncludesTheTimeThatItReportedTheServiceDown(t *test
 		w.move(v, Planned, "b", time.Second)
 		w.pass(2 * time.Second)
 		if got := w.only().LongestOutageMs.D(); (got - want).Abs() > time.Second {
-			t.Errorf("last reported as %s: the outage is %v, want %v", last.OwnerState, got, want)
+			t.Errorf("last reported as %q: the outage is %v, want %v", last.OwnerState, got, want)
 		}
 	}
 }
