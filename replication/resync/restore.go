@@ -168,10 +168,10 @@ func Restore(ctx context.Context, dir, set, which, to string) (r Restored, err e
 		return r, err
 	}
 	var found []AsideFile
-	removed := "" // a volume that may have the file, but whose paths the set does not know
+	var removed []string // the volumes that may have the file, but whose paths the set does not know
 	err = s.eachFile(func(f AsideFile) {
-		if f.Kind == kindUnknownVolume && (!strings.Contains(which, ":") || strings.HasPrefix(which, f.Volume+":")) {
-			removed = f.Volume
+		if f.Kind == kindUnknownVolume && !slices.Contains(removed, f.Volume) && (!strings.Contains(which, ":") || strings.HasPrefix(which, f.Volume+":")) {
+			removed = append(removed, f.Volume)
 		}
 		if fmt.Sprintf("%x", uint64(f.ID)) == which || slices.Contains(f.Paths, which) || slices.ContainsFunc(f.Paths, func(p string) bool { return f.Volume+":"+p == which }) {
 			found = append(found, f)
@@ -180,9 +180,9 @@ func Restore(ctx context.Context, dir, set, which, to string) (r Restored, err e
 	switch {
 	case err != nil:
 		return r, err
-	case len(found) == 0 && removed != "":
-		return r, fmt.Errorf("set %s has no copy of %q. Volume %s was not part of the service when the set was saved, so its files stayed in its "+
-			"backing directory on this node: get them with `hanode volume release`, or look in the directory to which they were released", set, which, removed)
+	case len(found) == 0 && len(removed) > 0:
+		return r, fmt.Errorf("set %s has no copy of %q: run `hanode volume divergent diff` to list its files. The files of removed volumes (%s) stayed in their "+
+			"backing directories on the node of the set: get them with `hanode volume release`, or look where they were released to", set, which, strings.Join(removed, ", "))
 	case len(found) == 0:
 		return r, fmt.Errorf("set %s does not contain %q: run `hanode volume divergent diff` to list its files", set, which)
 	case len(found) > 1:

@@ -101,7 +101,7 @@ func (b *Checker) unfitAdditions(is *cluster.ServiceSpec, k *disks.Kept) (out []
 			p.Remedy = addWithoutRemote(st, is)
 			if had.Backing != "" { // a restored node has no record of the volume, and cannot release it
 				p.Remedy = fmt.Sprintf("run hanode volume release %s/%s --to DIR on %s and on every other node that had the volume, "+
-					"add the volume empty, and copy the files from DIR into it. Or %s", is.Name, v.Name, b.Self, p.Remedy)
+					"add the volume empty, and copy the files into it from the DIR of the node that last served it. Or %s", is.Name, v.Name, b.Self, p.Remedy)
 			}
 		default:
 			continue
