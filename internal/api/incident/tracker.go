@@ -349,6 +349,9 @@ func (t *Tracker) observeServices(s *api.Status) {
 			brief := clients != api.ClientsServed
 			o.Brief, t.changed = brief, t.changed || brief != o.Brief
 		}
+		if o.isOpen() && v.State == api.StateAway && o.From != "" && o.From != v.Site && !o.Sites { // only the log of the other site has that move
+			o.addLoss(Move{Lost: "unknown here, because site " + v.Site + " took over (see hanode explain " + v.Name + " there)"})
+		}
 		switch {
 		case o != nil && v.State != api.StateAway && (v.Epoch < o.Epoch || now.Before(o.Until)): // a later move is known already
 		case o.isOpen() && fine:

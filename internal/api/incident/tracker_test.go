@@ -292,6 +292,22 @@ func TestTheOutageOfALostSiteIncludesTheTimeThatItReportedTheServiceDown(t *test
 	}
 }
 
+func TestAFailbackDoesNotHideTheLossOfASiteFailover(t *testing.T) {
+	for _, there := range []string{api.StateActive, api.StateFailed} {
+		w := newWorld(t, "b", 1)
+		v := &w.status.Services[0]
+		w.lose("a")
+		w.pass(10 * time.Second)
+		v.State, v.Site, v.OwnerState, v.Protection = api.StateAway, "lyon", there, api.Degraded
+		w.pass(10 * time.Second)
+		v.State, v.Site, v.OwnerState, v.Protection = api.StateStarting, "", "", api.Down
+		w.pass(2 * time.Second)
+		w.move(v, Planned, "b", time.Second)
+		w.pass(2 * time.Second)
+		equal(t, there+" at lyon", w.only().Lost, "Data lost: unknown here, because site lyon took over (see hanode explain s1 there); later, no acknowledged writes.")
+	}
+}
+
 func TestAFlappingAlarmAndALongHistoryAreBounded(t *testing.T) {
 	w := newWorld(t, "b", 40)
 	for range 20 {
