@@ -67,7 +67,7 @@ func (t *Tracker) Moved(m Move, now time.Time) {
 		o.Began, o.Since = m.Zero, m.Zero
 	}
 	if down := k.downAway; m.Reason == SiteLost && o.Relapses == 0 && o.Since.Sub(down.last) <= sameFault && down.first.Before(o.Since) {
-		o.Began, o.Since = down.first, down.first // it was down already when its site was lost
+		o.Began, o.Since, r.DownBefore = down.first, down.first, true
 	}
 	o.To, o.Epoch, o.Clients, o.Zero = m.To, m.Epoch, api.ClientsDown, m.Zero
 	if o.Sites = o.Sites || m.Reason == SiteLost; r.Blackout && o.From == "" {

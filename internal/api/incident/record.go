@@ -50,6 +50,7 @@ type evidence struct {
 	Confirmed   bool `json:",omitempty"` // it is more than a blip, so it is kept and logged
 	AtStart     bool `json:",omitempty"` // it was there from the start of the daemon or the service, which may be all that it is
 	Observed    bool `json:",omitempty"` // the cause was in a status, and not only inferred from a failover
+	DownBefore  bool `json:",omitempty"` // the lost site had reported a service down; that report can lag behind the failure
 	Restarted   bool `json:",omitempty"` // the member's daemon was restarted
 	ShutDown    bool `json:",omitempty"` // the member had announced a graceful shutdown
 	Removed     bool `json:",omitempty"` // the member did not return, but was removed from the cluster
@@ -365,6 +366,8 @@ func (r *record) summarize(in *api.Incident) {
 	counted := "."
 	if r.Cause == api.CauseService && !r.Slow && r.Reverted == "" { // clients may have been affected earlier, for example while a check was timing out
 		counted = " after the failure was detected."
+	} else if r.DownBefore {
+		counted = " after " + r.Object + " had reported a failure. The outage may have begun earlier."
 	} else if r.Cause == api.CauseSite && r.Observed && !r.LastMove.IsZero() {
 		counted = ", or less if " + r.Object + " served clients while it was unreachable."
 	}

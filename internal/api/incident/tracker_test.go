@@ -289,6 +289,7 @@ func TestTheOutageOfALostSiteIncludesTheTimeThatItReportedTheServiceDown(t *test
 		if got := w.only().LongestOutageMs.D(); (got - want).Abs() > time.Second {
 			t.Errorf("last reported as %q: the outage is %v, want %v", last.OwnerState, got, want)
 		}
+		equal(t, "the length is stated as an upper bound", strings.Contains(w.only().Summary, "or less"), last != &down)
 	}
 }
 
