@@ -351,7 +351,7 @@ func (a *aside) checkRoom() error {
 }
 
 // kindUnknownVolume is the kind of a file whose volume was no longer part of the service.
-const kindUnknownVolume = "unknown volume"
+const kindUnknownVolume = "unknown volume" // released name
 
 // keep describes a file and copies its content.
 func (a *aside) keep(ctx context.Context, k fileKey, f *AsideFile) error {

@@ -152,9 +152,9 @@ func TestRestoreSaysWhereTheFilesOfARemovedVolumeAre(t *testing.T) {
 	opt.Trees = nil
 	s, err := SetAside(t.Context(), opt)
 	must(t, err)
-	for which, want := range map[string]string{"d/renamed": "volume release", "data:d/renamed": "volume release", "logs:d/renamed": "does not contain"} {
-		if _, err := Restore(t.Context(), opt.Dir, s.Name, which, opt.Dir+"-x"); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: got %v, want %q", which, err, want)
+	for which, want := range map[string]bool{"d/renamed": true, "data:d/renamed": true, "logs:d/renamed": false} {
+		if _, err := Restore(t.Context(), opt.Dir, s.Name, which, opt.Dir+"-x"); err == nil || strings.Contains(err.Error(), "volume release") != want {
+			t.Errorf("%s: got %v", which, err)
 		}
 	}
 }

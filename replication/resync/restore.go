@@ -167,10 +167,11 @@ func Restore(ctx context.Context, dir, set, which, to string) (r Restored, err e
 	if err != nil {
 		return r, err
 	}
+	volume, _, qualified := strings.Cut(which, ":")
 	var found []AsideFile
 	var removed []string // the volumes that may have the file, but whose paths the set does not know
 	err = s.eachFile(func(f AsideFile) {
-		if f.Kind == kindUnknownVolume && !slices.Contains(removed, f.Volume) && (!strings.Contains(which, ":") || strings.HasPrefix(which, f.Volume+":")) {
+		if f.Kind == kindUnknownVolume && !slices.Contains(removed, f.Volume) && (!qualified || volume == f.Volume) {
 			removed = append(removed, f.Volume)
 		}
 		if fmt.Sprintf("%x", uint64(f.ID)) == which || slices.Contains(f.Paths, which) || slices.ContainsFunc(f.Paths, func(p string) bool { return f.Volume+":"+p == which }) {
@@ -181,7 +182,7 @@ func Restore(ctx context.Context, dir, set, which, to string) (r Restored, err e
 	case err != nil:
 		return r, err
 	case len(found) == 0 && len(removed) > 0:
-		return r, fmt.Errorf("set %s has no copy of %q: run `hanode volume divergent diff` to list its files. The files of removed volumes (%s) stayed in their "+
+		return r, fmt.Errorf("set %s does not contain %q: run `hanode volume divergent diff` to list its files. The files of removed volumes (%s) stayed in their "+
 			"backing directories on the node of the set: get them with `hanode volume release`, or look where they were released to", set, which, strings.Join(removed, ", "))
 	case len(found) == 0:
 		return r, fmt.Errorf("set %s does not contain %q: run `hanode volume divergent diff` to list its files", set, which)

@@ -11,7 +11,6 @@ import (
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/daemon/disks"
-	"github.com/hanode/hanode/internal/daemon/membership"
 	"github.com/hanode/hanode/internal/daemon/status"
 )
 
@@ -98,7 +97,7 @@ func (b *Checker) unfitAdditions(is *cluster.ServiceSpec, k *disks.Kept) (out []
 			}
 		case joins && first == b.Self && len(is.Remotes) > 0:
 			p.What = "it would start with existing files, which the replication lag of the second site does not account for"
-			p.Remedy = addWithoutRemote(st, is)
+			p.Remedy = addWithoutRemote(st, is, b.Self)
 			if had.Backing != "" { // a restored node has no record of the volume, and cannot release it
 				p.Remedy = fmt.Sprintf("run hanode volume release %s/%s --to DIR on %s and on every other node that had the volume, "+
 					"add the volume empty, and copy the files into it from the DIR of the node that last served it. Or %s", is.Name, v.Name, b.Self, p.Remedy)
@@ -112,14 +111,15 @@ func (b *Checker) unfitAdditions(is *cluster.ServiceSpec, k *disks.Kept) (out []
 }
 
 // addWithoutRemote is the remedy that adds a volume with this site's files while the service has no second site.
-func addWithoutRemote(st *state.State, sv *cluster.ServiceSpec) string {
+func addWithoutRemote(st *state.State, sv *cluster.ServiceSpec, self string) string {
 	steps := "remove the remote block"
-	if site := membership.SiteOf(st); sv.Home != "" && sv.Home != site {
-		steps += " and list only nodes of " + site
+	v := st.ServiceByName(sv.Name)
+	if v != nil && sv.Home != "" && sv.Home == v.Lock.Ticket.Other {
+		steps += " and list only nodes of the site of " + self
 	}
 	steps += ", add the volume, and add the other site again, each with its own apply"
-	if v := st.ServiceByName(sv.Name); v != nil && v.Lock.Ticket.Elsewhere() { // only the owner can change the service
-		return fmt.Sprintf("move %s to %s with hanode site switchover %[1]s, and there %[3]s", sv.Name, membership.SiteOf(st), steps)
+	if v != nil && v.Lock.Ticket.Elsewhere() { // only the owner can change the service
+		return fmt.Sprintf("move %s to the site of %s with hanode site switchover %[1]s, and there %[3]s", sv.Name, self, steps)
 	}
 	return steps
 }

@@ -87,9 +87,11 @@ func TestRemovingTheRemoteBlockIsSuggestedWithItsPrerequisites(t *testing.T) {
 	for _, away := range []bool{false, true} {
 		for _, home := range []string{"", "lyon"} {
 			b, members := newChecker(t, daemontest.DB)
+			record := ticket.Record{Other: "lyon"}
 			if away {
-				members.Edit(func(st *state.State) { st.ServiceByName("db").Lock.Ticket = ticket.Record{Phase: ticket.Away, Other: "lyon"} })
+				record.Phase = ticket.Away
 			}
+			members.Edit(func(st *state.State) { st.ServiceByName("db").Lock.Ticket = record })
 			sv := withVolumes(t, "db", "data", "more")
 			sv.Remotes, sv.Home = []cluster.RemoteSpec{{Site: "lyon"}}, home
 			must(t, os.Mkdir(sv.Volumes[1].Backing+"/header", 0o700))
