@@ -46,7 +46,7 @@ func ArchiveFit(sv *cluster.ServiceSpec, node, stateDir string) (summary, outgro
 	}
 	exists, err := archive.CheckDir(dir, sv.Name)
 	if err != nil {
-		return refuse(err.Error(), "empty the directory, or set dir in the rewind block to another one")
+		return refuse(err.Error(), "set dir in the rewind block to another directory, or move the files out of this one")
 	}
 	free, total, err := archive.Space(dir)
 	if err != nil {

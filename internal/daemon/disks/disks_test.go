@@ -65,7 +65,7 @@ func TestEachThingThatKeepsAVolumeAwayHasItsOwnRemedy(t *testing.T) {
 		{"files where the data begin", PointFree(sv, v, "a", true), "on a: hanode volume adopt db/data --from " + v.Path + "; then apply"},
 		{"another backing directory", PointFree(sv, &elsewhere, "a", true), " --backing " + elsewhere.Backing + "; then apply"},
 		{"files in the way of an image", PointFree(sv, &image, "a", true), "mv -T " + v.Path + " " + v.Path + ".old, and apply the spec again. To keep the files, run cp -a " + v.Path + ".old/. " + v.Path + "/ "},
-		{"files on another node", PointFree(sv, v, "b", false), "empty the directory on b"},
+		{"files on another node", PointFree(sv, v, "b", false), "move the files out of the directory on b"},
 		{"a file", PointFree(sv, &file, "a", true), "another path"},
 		{"a foreign backing directory", BackingFit(dir + "/b"), "move it elsewhere"},
 		{"no file system for it", BackingFit("/proc/1/d"), "set backing to"},

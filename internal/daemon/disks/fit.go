@@ -51,7 +51,7 @@ func PointFree(sv *cluster.ServiceSpec, v *cluster.VolumeSpec, self string, begi
 	}
 	what := fmt.Sprintf("%s is not empty (%s, ...)", v.Path, es[0].Name())
 	if !begins {
-		return because(what, fmt.Sprintf("this node receives the initial data of %s from another node: empty the directory on %s, and apply the spec again", sv.Name, self))
+		return because(what, fmt.Sprintf("this node receives the initial data of %s from another node: move the files out of the directory on %s, and apply the spec again", sv.Name, self))
 	}
 	if v.Image() {
 		old := v.Path + ".old"
