@@ -29,6 +29,7 @@ type life struct {
 	adopted   []lifeVolume // not in the spec yet
 	removed   []lifeVolume // no longer in the spec; their files remain on the nodes
 	everNode  set          // the nodes that the spec has ever listed, or that have adopted a volume
+	movedOut  []contents   // files that were never in a volume, and that the operator has moved away
 
 	sets       []*divergentSet
 	verified   contents // what the service had at the last checkpoint

@@ -71,6 +71,9 @@ func (l *life) examine() *violation {
 	for _, m := range l.machines {
 		_, missing = l.readBacking(m, l.removed).split(missing)
 	}
+	for _, moved := range l.movedOut {
+		_, missing = moved.split(missing)
+	}
 	if why := l.readSets(missing); why != "" {
 		return &violation{notProtected, why}
 	}

@@ -3,6 +3,7 @@ package operator
 import (
 	"encoding/json"
 	"maps"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -76,6 +77,7 @@ func (l *life) obstacle() (what string, undo func()) {
 
 var (
 	listFirstPattern = regexp.MustCompile(`list\s+(\w+)\s+first`)
+	occupiedPattern  = regexp.MustCompile(`/srv/(\w+) is not empty.*?move the files out of the directory on (\w+)`)
 	releasePattern   = regexp.MustCompile(` on (\w+): error: .*?hanode volume release ` + service + `/(\w+)`)
 )
 
@@ -94,6 +96,9 @@ func (l *life) insist(next lifeSpec) {
 				return
 			}
 		}
+		if l.clearMountPoint(res.Stderr) {
+			return
+		}
 		if first == nil || circular {
 			if len(commandsIn(string(res.Stderr))) > 0 || !l.release(res.Stderr) {
 				l.followRefusal(res.Stderr)
@@ -103,6 +108,26 @@ func (l *life) insist(next lifeSpec) {
 		l.count("remedy: list a node first")
 		next.nodes = append(first[1:], slices.DeleteFunc(slices.Clone(next.nodes), func(node string) bool { return node == first[1] })...)
 	}
+}
+
+// clearMountPoint moves away the files that a failed adoption has left where a volume is to be mounted, if a refusal asks for that.
+func (l *life) clearMountPoint(text []byte) bool {
+	advice := occupiedPattern.FindStringSubmatch(unwrap(string(text)))
+	if advice == nil {
+		return false
+	}
+	name, m := advice[1], l.machine(advice[2])
+	found, err := readFiles(filepath.Join(m.srv(), name))
+	l.must(err)
+	moved := contents{name: found}
+	writes, _ := moved.split(l.ledger.owed())
+	if slices.ContainsFunc(writes, func(w *write) bool { return w.Node != operatorName }) {
+		return false // only a fault can have put writes of the service there
+	}
+	l.shell(m, `mv "$0"/* "$(mktemp -d /srv/moved-XXXXXX)" && sync -f /srv`, mountPoint(name))
+	l.movedOut = append(l.movedOut, moved)
+	l.count("remedy: move files out of a mount point")
+	return true
 }
 
 // release turns an added adopted volume into a plain directory again, if a refusal suggests that.
