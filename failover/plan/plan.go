@@ -119,6 +119,8 @@ type View struct {
 
 	failovers map[cluster.MemberNo][]placement // the results of failoversOf so far
 	trials    int                              // how many moves Proposal has tried
+
+	afterUndrain []placement // nil: not computed yet
 }
 
 // Verdict is what to do with one service: a move, or to leave it and why.

@@ -16,6 +16,7 @@ func (v *View) IfUnblocked(s *Service, anywhere bool) *Member {
 		for i := range then.Members {
 			then.Members[i].Drained = false
 		}
+		then.Others = v.competitorsAfterUndrain(then, s)
 	}
 	if h := s.Lock.Holder.Node; s.Reports[h].Serving && !s.Released { // it has failed there, and that node hands it over
 		then.Self, then.Members = h, slices.DeleteFunc(slices.Clone(then.Members), func(m Member) bool { return m.Cut.Has(h) })
@@ -24,6 +25,59 @@ func (v *View) IfUnblocked(s *Service, anywhere bool) *Member {
 	then.Up = max(v.Up, s.Spec.ColdStartWait)
 	d := then.Decide(&free)
 	return v.Member(d.target())
+}
+
+// competitorsAfterUndrain returns v.Others after the leader has placed the services that are down and come before s.
+func (v *View) competitorsAfterUndrain(undrained View, s *Service) []Neighbour {
+	if !slices.ContainsFunc(v.Members, func(m Member) bool { return m.Drained }) {
+		return v.Others
+	}
+	if v.afterUndrain == nil {
+		undrained.Others = slices.Clone(v.Others)
+		v.afterUndrain = append([]placement{}, undrained.placeAll(v.indexesOf((*Neighbour).isDown))...)
+	}
+	others := slices.Clone(v.Others)
+	for _, p := range v.afterUndrain {
+		if others[p.service].Name == s.Name {
+			break
+		}
+		others[p.service].Coming = p.to
+	}
+	return others
+}
+
+// Displacer returns a service that is waiting for s to start, and would then take its place on a node. It is nil if there is none.
+func (v *View) Displacer(s *Service, m *Member) *Service {
+	waiting := v.indexesOf(func(n *Neighbour) bool { return n.isDown() && slices.Contains(v.prerequisites(n.Spec), s.Name) })
+	if len(waiting) == 0 {
+		return nil
+	}
+	then := *v
+	then.Others = slices.Clone(v.Others)
+	then.neighbour(s.Name).Active = m.No
+	for _, i := range waiting {
+		n := &then.Others[i]
+		if to, _ := then.choose(n.Facts); to != nil {
+			if n.Active = to.No; then.clash(s, m) != "" {
+				return n.Facts
+			}
+		}
+	}
+	return nil
+}
+
+// indexesOf selects from v.Others.
+func (v *View) indexesOf(selected func(*Neighbour) bool) (all []int) {
+	for i := range v.Others {
+		if selected(&v.Others[i]) {
+			all = append(all, i)
+		}
+	}
+	return all
+}
+
+func (n *Neighbour) isDown() bool {
+	return n.Facts != nil && !n.Stopped && n.Active == 0 && n.Coming == 0
 }
 
 // WhyNotKeep says why a node would lose a service at once if it were forced there, or returns "".

@@ -38,6 +38,7 @@ type outage struct {
 	lastActive string   // "": the log names none
 	next       string   // the node that starts it once it is unblocked; "": none
 	unhealthy  []string // the nodes that report a problem with it
+	displaced  string   // a warning that another service would take its place on next
 }
 
 func outageOf(self string, c *snapshot.Detail, view *plan.View, s *state.Service) *outage {
@@ -80,7 +81,7 @@ func outageOf(self string, c *snapshot.Detail, view *plan.View, s *state.Service
 	o.findCandidates(st, view, s, f)
 	next := cmp.Or(view.IfUnblocked(f, false), view.IfUnblocked(f, true))
 	if next != nil {
-		o.next = next.Name
+		o.next, o.displaced = next.Name, displacementWarning(view, f, next)
 	}
 	d, holder := view.Decide(f), f.Reports[s.Lock.Holder.Node]
 	failedThere := holder.Serving && holder.Unhealthy && !f.Released
@@ -133,7 +134,7 @@ func (o *outage) unblocking() *api.Remedy {
 	if o.automatic || o.unblock.Op == nil {
 		return nil
 	}
-	r := o.unblock.On(o.self, "", o.unblocks+". "+o.loss.Forecast()+o.warnAbout(o.next))
+	r := o.unblock.On(o.self, "", o.unblocks+". "+o.loss.Forecast()+o.warnAbout(o.next)+o.displaced)
 	r.CanLoseData = o.loss.Severe()
 	if r.CanLoseData && o.lastActive != "" && !slices.Contains(o.up, o.lastActive) {
 		r.Text = fmt.Sprintf("First try to start %s, which was active and may have newer writes. If %s stays down: %s", o.lastActive, o.service, r.Text)
@@ -147,6 +148,18 @@ func (o *outage) warnAbout(node string) string {
 		return ""
 	}
 	return " " + node + " reports a problem with the service, so check hanode alarm list first."
+}
+
+func displacementWarning(view *plan.View, f *plan.Service, on *plan.Member) string {
+	other := view.Displacer(f, on)
+	if other == nil {
+		return ""
+	}
+	text := fmt.Sprintf(" %s would then start on %s and displace %s.", other.Name, on.Name, f.Name)
+	if other.Reports[on.No].Unhealthy {
+		text += fmt.Sprintf(" %s reports a problem with %s, so check hanode alarm list first.", on.Name, other.Name)
+	}
+	return text
 }
 
 // stuck says that only force or recover can start the service at this site.
