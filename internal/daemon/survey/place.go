@@ -219,8 +219,7 @@ func (d destination) mark(selected func(*cluster.ServiceSpec) bool) {
 	}
 }
 
-// WhyNotOn returns why the members of a unit could not all run on their heirs, or "".
-func (s Views) WhyNotOn(u Unit, heirs []*api.SiteCopy) string {
+func (s Views) placeOn(u Unit, heirs []*api.SiteCopy) map[string]plan.Arrival {
 	placed, _ := s.destinationAt(u[0].Other).arrive(func(spec *cluster.ServiceSpec) []string {
 		for i, m := range u {
 			if m.Name == spec.Name {
@@ -229,6 +228,24 @@ func (s Views) WhyNotOn(u Unit, heirs []*api.SiteCopy) string {
 		}
 		return nil
 	})
+	return placed
+}
+
+// AnyStarts reports whether some member of a unit fits on its heir, and waits for no member that does not.
+func (s Views) AnyStarts(u Unit, heirs []*api.SiteCopy) bool {
+	placed, down := s.placeOn(u, heirs), map[string]bool{}
+	for _, m := range u {
+		if placed[m.Name].WhyNot == "" && !slices.ContainsFunc(slices.Concat(m.Spec.After, m.Spec.Requires), func(name string) bool { return down[name] }) {
+			return true
+		}
+		down[m.Name] = true
+	}
+	return false
+}
+
+// WhyNotOn returns why the members of a unit could not all run on their heirs, or "".
+func (s Views) WhyNotOn(u Unit, heirs []*api.SiteCopy) string {
+	placed := s.placeOn(u, heirs)
 	for _, m := range u {
 		if why := placed[m.Name].WhyNot; why != "" {
 			return fmt.Sprintf("%s could not start at %s, because %s", m.Name, m.Other, why)

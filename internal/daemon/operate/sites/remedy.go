@@ -151,7 +151,11 @@ func (b *Handlers) whyRefused(s survey.Views, shared []snapshot.Shared, sv *snap
 		left := maps.Clone(s)
 		maps.DeleteFunc(left, func(_ string, view *api.SiteStatus) bool { return slices.Contains(r.VerifyOff, view.Site) })
 		d := &declaration{Handlers: b, r: new(api.SiteMoveRequest), all: left, began: time.Now()}
-		_, _, err := d.chooseHeirs(survey.UnitOf(shared, sv).In(api.SiteAway))
+		unit := survey.UnitOf(shared, sv).In(api.SiteAway)
+		heirs, _, err := d.chooseHeirs(unit)
+		if err == nil && !left.AnyStarts(unit, heirs) { // it would be accepted, but would give up writes for nothing
+			return api.Refusal("site failover would start no service", left.WhyNotOn(unit, heirs), survey.PlacementRemedy(sv.Other))
+		}
 		return err
 	}
 	return nil
