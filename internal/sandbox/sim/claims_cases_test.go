@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
@@ -59,6 +60,9 @@ func TestClaimsInRareStates(t *testing.T) {
 		{"a node returns just before the leader's cold start ends", "a b w", db("fenced", "a b", ""), "lead b, fence a, kill a, uptime b 49s, start a", "db active a"},
 		{"an unreachable node has the only recent remote replica", "a b w/x y wl", db("volume", "a b", withRemote+withSiteFailover), "lead wl, slow y, cut x y, ask y", "status on y"},
 		{"a group does not fit at the other site", "a b w/x", db("async", "a b", withRemote+"load = 60", service("web", "cold", "b a", withRemote+"load = 60\n"+`after = ["db"]`)), "isolate a, ask x", "status on x"},
+		{"an undrained node would go to another service", "a b w", db("cold", "b", "priority = 90", service("web", "fenced", "a b", `apart = ["db"]`)), "fence a, kill b, drain a b, start b, kill a", "db failed"},
+		{"a broken service would displace an earlier one", "a b w", db("cold", "a b", "load = 60\npriority = 90\n"+manual, service("web", "cold", "b", "load = 60\n"+`after = ["db"]`)), "kill b, break b web, kill a, start b", "b reports a problem with web"},
+		{"no member of a group fits at the other site", "a b w/x", db("volume", "b a", withRemote, service("web", "cold", "b a", withRemote+requires), service("app", "cold", "a", `apart = ["db"]`)), "move b, kill b, kill x", "web runs on []"},
 		{"the other site avoids a node", "a b w/x y wl", db("volume", "a b", withRemote+withSiteFailover), "avoid x", "protected"},
 	} {
 		t.Run(x.name, func(t *testing.T) {
@@ -133,6 +137,11 @@ func (k *walk) perform(s *session, words []string) {
 		m.start()
 	case "switchover":
 		must(k.runCommand(s, operatorCommand{on: m, Command: api.OpSwitchover.Command(api.MoveRequest{Service: words[2], To: m.name})}, false))
+	case "move":
+		must(k.runCommand(s, operatorCommand{on: m, Command: api.OpSiteSwitchover.Command(api.SiteMoveRequest{Service: "db"})}, false))
+	case "drain":
+		must(k.runCommand(s, operatorCommand{on: m, Command: api.OpDrain.Command(api.MemberRequest{Name: words[2], AllowDown: true})}, false))
+		m.w.order(m.host, &state.Command{Who: "operator", Desired: &state.Desired{Service: "db", Want: "run"}}) // the drain has stopped it
 	case "resume":
 		must(k.runCommand(s, operatorCommand{on: m, Command: api.OpResume.Command(api.PauseRequest{Service: "db"})}, false))
 	case "slow":

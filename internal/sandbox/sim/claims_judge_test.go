@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
 )
@@ -111,6 +112,7 @@ func (k *walk) verify(s *session, atLeast time.Duration, all []prediction) {
 func (k *walk) judgeKill(c *claims, victim *machine) {
 	d := k.d
 	var all []prediction
+	since := victim.w.script.newest().LastDecision
 	k.eachShown(func(st *api.Status, v *api.Service) {
 		predict := func(claim string, holds func() bool) { all = append(all, prediction{claim, st.Node, v.Name, holds}) }
 		returns := func() bool { return d.servesAll(v.Name, c.written[v.Name]) }
@@ -126,7 +128,7 @@ func (k *walk) judgeKill(c *claims, victim *machine) {
 		}
 		switch claim := "forecast " + string(v.Outlook); {
 		case v.Outlook == api.OutlookFailover:
-			predict(claim, func() bool { return returns() && d.named(v.Standby).tookOver(v.Name, victim) })
+			predict(claim, func() bool { return returns() && d.named(v.Standby).tookOver(v.Name, victim, since) })
 		case v.Outlook == api.OutlookOthersContinue:
 			predict(claim, returns)
 		case v.Outlook == api.OutlookUnknown:
@@ -157,13 +159,15 @@ func (k *walk) judgeKill(c *claims, victim *machine) {
 }
 
 // tookOver reports whether this node runs a service, or has served it after the victim and then passed it on in an automatic failback.
-func (m *machine) tookOver(service string, victim *machine) bool {
+// Only decisions after since count.
+func (m *machine) tookOver(service string, victim *machine, since uint64) bool {
 	if m.runs(service) {
 		return true
 	}
-	moves := where(m.w.script.newest().Decisions, func(d state.Decision) bool { return d.Service == service && d.EpochTo > d.EpochFrom && d.From != d.To })
-	n := len(moves)
-	return n >= 2 && moves[n-2].From == victim.name && moves[n-2].To == m.name && moves[n-1].Kind == "failback"
+	moves := where(m.w.script.newest().Decisions, func(d state.Decision) bool {
+		return d.ID > since && d.Service == service && d.EpochTo > d.EpochFrom && d.From != d.To
+	})
+	return len(moves) == 2 && moves[0].From == victim.name && moves[0].To == m.name && moves[1].Kind == "failback"
 }
 
 // reactionTime is how long the consequences of a failure can take to appear.
@@ -253,11 +257,7 @@ func (k *walk) followRemedy(s *session, service string, r *api.Remedy) {
 	write, claim, obstacles := d.lastAcknowledged(service), "remedy", d.obstacles(service)
 	running, served := d.running(), func() bool { return d.servedBy(service) != nil }
 	for tried := map[string]bool{}; r != nil && !tried[r.Line()]; r = k.nextRemedy(s, service) {
-		if named := where(d.machines, func(m *machine) bool {
-			return m.broken[service] && strings.Contains(r.Text, " "+m.name+" reports a problem")
-		}); named != nil {
-			k.note("repair", service, "on", named[0].name, "as the remedy says")
-			delete(named[0].broken, service)
+		if k.repairNamed(service, r) {
 			if k.settle(s); k.nextRemedy(s, service) == nil {
 				s.runUntil(coldStart, served)
 			}
@@ -294,6 +294,21 @@ func (k *walk) followRemedy(s *session, service string, r *api.Remedy) {
 		return
 	}
 	k.expect(claim+" starts the service", d.servesAll(service, write), service, "is served by", d.servedBy(service), k.verdict(service))
+}
+
+// repairNamed repairs a program about which a remedy warns, and reports whether there was one.
+func (k *walk) repairNamed(service string, r *api.Remedy) bool {
+	text := strings.ReplaceAll(r.Text, "the service", service)
+	for _, m := range k.d.machines {
+		for _, sv := range k.d.services {
+			if m.broken[sv.name] && strings.Contains(text, " "+m.name+" reports a problem with "+sv.name) {
+				k.note("repair", sv.name, "on", m.name, "as the remedy says")
+				delete(m.broken, sv.name)
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func (d *deployment) running() int {
@@ -421,7 +436,8 @@ func (k *walk) suffer(s *session, site *datacenter, e happening) {
 			return
 		}
 	}
-	if slow && (e.text == "heal" || strings.Contains(e.text, "return")) {
+	excused := !slices.ContainsFunc(wrong, func(v api.SimulatedService) bool { return !slow[v.Name] })
+	if excused && (e.text == "heal" || strings.Contains(e.text, "return")) {
 		k.counts["simulations whose stated assumptions were false"]++
 		return
 	}
@@ -459,18 +475,30 @@ func (m *machine) unseenFaults() []*machine {
 	})
 }
 
-// slowToReconnect reports whether a replica on a slow disk is neither in sync nor connected to an active node. No member can
-// know that it will stay behind, and hanode simulate prints that it assumes the opposite.
-func (c *datacenter) slowToReconnect() bool {
+// slowToReconnect returns the services with a replica on a slow disk that is neither in sync nor connected to an active node, and
+// those whose placement depends on them. No member can know that it will stay behind, and hanode simulate prints that it assumes the opposite.
+func (c *datacenter) slowToReconnect() map[string]bool {
+	slow := map[string]bool{}
 	for _, m := range where(c.machines, func(m *machine) bool { return m.slowDisk }) {
 		for _, s := range c.script.newest().Services {
 			connected := slices.ContainsFunc(c.machines, func(o *machine) bool { return o.runs(s.Name) && o.reaches(m) })
 			if s.Lock.Data && (s.Lock.Eligible &^ s.Lock.InSync).Has(no(m.i)) && !connected {
-				return true
+				slow[s.Name] = true
 			}
 		}
 	}
-	return false
+	all := c.script.newest().Compiled().Services
+	names := func(a, b cluster.ServiceSpec) bool {
+		return slices.Contains(slices.Concat(a.Requires, a.After, a.Apart), b.Name)
+	}
+	for range all {
+		for _, a := range all {
+			slow[a.Name] = slow[a.Name] || slices.ContainsFunc(all, func(b cluster.ServiceSpec) bool {
+				return slow[b.Name] && (names(a, b) || names(b, a) || a.Load > 0 && b.Load > 0)
+			})
+		}
+	}
+	return slow
 }
 
 // hearsOf reports whether a member is reachable, directly or according to the heartbeats of another one.
