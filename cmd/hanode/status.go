@@ -119,6 +119,8 @@ func statusOnce(ctx context.Context, e *env, b api.Backend, o statusOptions) err
 	}
 	if v := s.Service(o.service); v != nil && (v.Protection == api.Down || v.State == api.StateStopped) {
 		return &cli.Quiet{Status: api.ExitFailed}
+	} else if v != nil && v.Protection == api.ProtectionUnknown && v.State != api.StateActive {
+		return &cli.Quiet{Status: api.ExitUnreachable}
 	}
 	return nil
 }

@@ -14,7 +14,7 @@ const (
 	Degraded  = "degraded"  // serving, but would not
 	Down      = "down"      // not serving
 
-	ProtectionUnknown = "unknown" // in a last known status (see Status.Unconfirmed), and until a daemon without a quorum has the cluster's state
+	ProtectionUnknown = "unknown" // in a last known status (see Status.Unconfirmed), and until a daemon has the cluster's state
 )
 
 // Reasons of Degraded.
@@ -205,6 +205,8 @@ type Service struct {
 	OwnerState string `json:"owner_state,omitempty"` // if it is away: its state at the site that owns it, if that site has reported one
 
 	RestartPending bool `json:"restart_pending,omitempty"` // the reporting node has yet to restart it for a spec change
+
+	Provisional bool `json:"-"` // the reporting daemon is not admitted yet, so it does not know the epoch, InSync and PinnedTo
 
 	UnservedSince Time   `json:"unserved_since,omitzero"` // when its current outage began, according to the availability history
 	PinnedTo      string `json:"pinned_to,omitempty"`     // the node that may serve it without a quorum, because the witness was lost

@@ -86,6 +86,8 @@ func (r Row) unconfirmed() bool {
 
 func (r Row) severity() (Rank, Tone) {
 	switch v := r.Service; {
+	case v.Protection == api.ProtectionUnknown && r.unconfirmed():
+		return Degraded, Warn
 	case v.Protection != api.Protected && v.Protection != api.Degraded:
 		return Down, Bad
 	case r.Clients == api.ClientsDown && incident.InTransit(v):

@@ -156,8 +156,7 @@ func (r reader) Collect(ch chan<- prometheus.Metric) {
 		if v.State == api.StateAway { // a rule over both sites must see the holder's figures only
 			continue
 		}
-		f.gauge(serviceProtected, map[string]float64{api.Protected: 1, api.Degraded: 0.5}[v.Protection], v.Name)
-		f.gauge(serviceEpoch, float64(v.Epoch), v.Name)
+		f.protection(v)
 		f.regions(v)
 		n.volumeFigures(f, v)
 		if role == "active" {
@@ -197,4 +196,14 @@ func checkMetrics(addr string) error {
 		return fmt.Errorf("invalid --metrics %s: use a loopback address and a port, such as 127.0.0.1:9743; for remote access, put a TLS proxy in front of it", addr)
 	}
 	return nil
+}
+
+// protection omits what is unknown, because 0 would mean that the service is down.
+func (f figures) protection(v *api.Service) {
+	if v.Protection != api.ProtectionUnknown {
+		f.gauge(serviceProtected, map[string]float64{api.Protected: 1, api.Degraded: 0.5}[v.Protection], v.Name)
+	}
+	if !v.Provisional {
+		f.gauge(serviceEpoch, float64(v.Epoch), v.Name)
+	}
 }

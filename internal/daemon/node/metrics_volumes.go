@@ -35,7 +35,7 @@ func (n *Node) volumeFigures(f figures, s *api.Service) {
 		return
 	}
 	for _, c := range s.Volumes[0].Copies {
-		if n.admitted.Load() { // before that, the in-sync set is unknown
+		if !s.Provisional {
 			f.gauge(volumeInSync, yes(slices.Contains(s.InSync, c.Member)), s.Name, c.Member)
 		}
 	}

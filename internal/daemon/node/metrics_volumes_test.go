@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/replication/server"
 )
 
@@ -67,4 +68,26 @@ func TestTheFiguresOfVolumesSayHowFarCopiesAreAndHowLongWritersWait(t *testing.T
 	if t.Failed() {
 		t.Log(got)
 	}
+}
+
+func TestMetricsOmitWhatIsUnknownBeforeAdmission(t *testing.T) {
+	withMember(t, func(r *rig, n *Node) {
+		exported := func(protection string, provisional bool) (names string) {
+			v := &api.Service{Name: "db", Protection: protection, Provisional: provisional, Volumes: []api.Volume{{Copies: []api.Copy{{Member: "a"}}}}}
+			reg := prometheus.NewRegistry()
+			reg.MustRegister(collected(func(ch chan<- prometheus.Metric) {
+				figures(ch).protection(v)
+				n.volumeFigures(ch, v)
+			}))
+			families, err := reg.Gather()
+			r.must(err)
+			for _, f := range families {
+				names += " " + f.GetName()
+			}
+			return names
+		}
+		r.equal("admitted", exported(api.Degraded, false), " hanode_service_epoch hanode_service_protected hanode_volume_in_sync")
+		r.equal("replaying the log", exported(api.ProtectionUnknown, true), "")
+		r.equal("started without a quorum", exported(api.Down, true), " hanode_service_protected")
+	})
 }

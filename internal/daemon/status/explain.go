@@ -105,6 +105,8 @@ func (b *Reporter) explain(c *snapshot.Detail, st *api.Status, out *api.Explanat
 		d, later = move, append(later, api.DecisionID(start.ID))
 	}
 	switch {
+	case out.Service != nil && out.Service.Protection == api.ProtectionUnknown:
+		out.Sentence, d = out.Service.Note, nil
 	case svc.Lock.Ticket.Elsewhere() && d != nil && isSiteMove(d.Kind) && d.To == svc.Lock.Ticket.Other && d.Outcome == "done":
 		out.Sentence = SentenceOf(d)
 	case svc.Lock.Ticket.Elsewhere():

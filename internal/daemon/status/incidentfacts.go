@@ -9,22 +9,8 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
-	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/incident"
 )
-
-// addPins names the node of each service that may be served without a quorum.
-func addPins(st *api.Status, log *state.State) {
-	for i := range log.Services {
-		s := &log.Services[i]
-		if !s.Lock.Sticky || s.Stopped {
-			continue
-		}
-		if v := st.Service(s.Name); v != nil && v.State != api.StateAway {
-			v.PinnedTo = log.MemberName(s.Lock.Holder.Node)
-		}
-	}
-}
 
 // operationsAfter returns the recent actions of operators among the events that follow the given one.
 func operationsAfter(log *state.State, event uint64, now time.Time) (out []incident.Operation) {

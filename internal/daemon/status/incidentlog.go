@@ -154,7 +154,6 @@ func (in *Incidents) assign(acks []incident.Ack) (alarms []incident.Alarm) {
 func (in *Incidents) Describe(st *api.Status, runs map[string]uint64) {
 	log := in.cfg.State()
 	acks := AcksOf(log)
-	addPins(st, log)
 	in.With(func(t *incident.Tracker) {
 		if in.cfg.History != nil {
 			t.History = in.cfg.History()

@@ -243,8 +243,10 @@ func (b *Reporter) ServingHere() map[string]*api.Serving {
 		if _, evaluated := c.Look(s.No); !evaluated || s.Lock.Ticket.Elsewhere() {
 			continue
 		}
-		v := ServiceStatus(c, view, s)
-		siteOfService(c.State(), s, &v)
+		v := reportService(c, view, s, nil)
+		if v.Protection == api.ProtectionUnknown { // another node of this site may know
+			continue
+		}
 		out := &api.Serving{Node: b.Self, Quorum: quorum, State: v.State, Protection: v.Protection, Reasons: v.ProtectionReasons, Note: v.Note}
 		all[s.Name] = out
 		if running := b.Local.Service(s.Name); running != nil && v.Active == b.Self {

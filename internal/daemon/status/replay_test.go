@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/daemontest"
@@ -48,4 +49,36 @@ func TestARestartedDaemonDoesNotShowItsPreviousRunAsActive(t *testing.T) {
 		c := snapshot.TakeDetail(core, st, r.Now(), time.Now(), func(string) bool { return true })
 		return "active:" + ServiceStatus(c, c.View(), st.ServiceByName("db")).Active + "$"
 	})("during the replay", nil, "active:$")
+}
+
+func TestARestartedDaemonShowsOnlyWhatHeartbeatsConfirm(t *testing.T) {
+	when := daemontest.Cases(t, newSiteRig, func(r *rig) string {
+		r.Restart()
+		return r.showDB() + " reports:" + show(r.reporter.ServingHere())
+	})
+	unknown := []string{"State:starting", "Protection:unknown IfActiveFails:unknown", "!Epoch:", "!PinnedTo:", "!Operator:", "!Site:", "!Remedy:", "Provisional:true", "reports:[]"}
+	pin := func(r *rig) { r.loseActive(); r.edit(func(s *state.Service) { s.Lock.Sticky = true }) }
+	when("a past tenure", nil, unknown...)
+	when("a past pin", pin, unknown...)
+	when("a past stop", func(r *rig) { r.desire("stop") }, unknown...)
+	when("a past site move", (*rig).away, unknown...)
+	when("a node that still serves", func(r *rig) { r.Grant("db", "b") }, "State:active", "Active:b", "Protection:unknown")
+	when("no quorum", func(r *rig) { pin(r); r.Down("w") }, "DOWN here: no quorum", "It may be running on b", "!Epoch:", "!PinnedTo:",
+		"Recover:{Command:[hanode recover --keep a")
+}
+
+func TestADaemonThatRestartedWithoutAQuorumShowsItsRemedy(t *testing.T) {
+	daemontest.Cases(t, newRig, (*rig).showDB)("alone", func(r *rig) { r.spec(); r.Restart(); r.Down("b", "w") }, "Remedy:{Command:[hanode recover --keep a")
+}
+
+func TestADaemonThatIsStillConnectingDoesNotCallAServiceDown(t *testing.T) {
+	daemontest.Cases(t, newRig, func(r *rig) string {
+		st := snapshot.CopyState(r.State())
+		self := st.MemberByName("a")
+		core := decide.New(decide.Config{ID: self.ID, Role: self.Role, Inc: 2}, r.Now(), st)
+		core.Restore(r.Now(), st)
+		in := inputs{cluster: snapshot.TakeDetail(core, st, r.Now(), time.Now(), func(string) bool { return true })}
+		out, _ := in.compose()
+		return show(out)
+	})("before the first heartbeat", nil, "Protection:unknown", "!Protection:down", "!failed")
 }

@@ -138,7 +138,7 @@ func ServiceStatus(c *snapshot.Detail, view *plan.View, s *state.Service) api.Se
 		out.Note = flapping.String()
 	case out.State == api.StateFailed && alive: // its node knows why
 	case isolated:
-		out.Note = withoutQuorumText(view, f)
+		out.Note = withoutQuorumText(view, f, s.Lock.Sticky && c.Joined())
 	case out.State == api.StateStarting && alive && h.Node != c.Self() && !c.Alive(h.Node):
 		out.Note = unknownOn(out.Active)
 	case out.State == api.StateStarting && alive:
@@ -175,8 +175,8 @@ func unknownOn(node string) string {
 }
 
 // withoutQuorumText says what a node without a quorum knows of a service that no reachable node is running.
-func withoutQuorumText(view *plan.View, f *plan.Service) string {
-	if h := view.Member(f.Lock.Holder.Node); f.Lock.Sticky && h != nil && view.Silent(h.No) {
+func withoutQuorumText(view *plan.View, f *plan.Service, pinned bool) string {
+	if h := view.Member(f.Lock.Holder.Node); pinned && h != nil && view.Silent(h.No) {
 		return fmt.Sprintf("the service is pinned to %[1]s because the witness was lost, and may still be running there. It does not fail over when the quorum returns, so bring back %[1]s", h.Name)
 	}
 	var unreachable []string

@@ -97,14 +97,9 @@ func (in *inputs) addCluster(out *api.Status) {
 	}
 	out.Cluster.Partitions = partitionsOf(view)
 	for i := range s.Services {
-		sv := ServiceStatus(c, view, &s.Services[i])
-		addLastMove(&sv, in.services[sv.Name].lastMove)
+		sv := reportService(c, view, &s.Services[i], in.services[s.Services[i].Name].lastMove)
 		if lost := out.Cluster.QuorumLostAt; sv.State == api.StateFailed && sv.Active == "" && lost.After(sv.Since.Time) {
 			sv.Since = lost
-		}
-		siteOfService(s, &s.Services[i], &sv)
-		if c.Joined() {
-			addInSync(s, &s.Services[i], &sv)
 		}
 		out.Services = append(out.Services, sv)
 	}

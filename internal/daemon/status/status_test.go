@@ -31,11 +31,11 @@ func TestANodeWithoutQuorumSaysWhereAServiceMayBeRunning(t *testing.T) {
 	timing, _ := cluster.Profile("fast")
 	view := &plan.View{Self: 1, Timing: timing, Members: []plan.Member{{No: 1, Name: "a"}, {No: 2, Name: "b", Age: time.Minute}, {No: 3, Name: "w", Age: time.Minute}}}
 	f := &plan.Service{Spec: &cluster.ServiceSpec{Nodes: []string{"a", "b"}}, Lock: &lock.Service{Holder: lock.Holder{Node: 2}}}
-	if got := withoutQuorumText(view, f); !strings.Contains(got, "may be running on b, so") {
+	if got := withoutQuorumText(view, f, f.Lock.Sticky); !strings.Contains(got, "may be running on b, so") {
 		t.Error(got)
 	}
 	f.Lock.Sticky = true
-	if got := withoutQuorumText(view, f); !strings.HasSuffix(got, "bring back b") {
+	if got := withoutQuorumText(view, f, f.Lock.Sticky); !strings.HasSuffix(got, "bring back b") {
 		t.Error(got)
 	}
 }
