@@ -103,6 +103,16 @@ func (s *Runner) WhyDown() string {
 	return why
 }
 
+// Recovering reports whether a failed service is ready again, but has not stayed ready for long enough to end its outage.
+// Without checks, even a program that exits immediately is ready for a moment, so the first second does not count.
+func (s *Runner) Recovering() bool {
+	now := s.w.Now()
+	_, isolated := s.Needs.CutOff(now)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !isolated && s.outage.why != "" && s.isUp() && (len(s.Spec().Checks) > 0 || now.Sub(max(s.readyAt, s.outage.rose)) >= time.Second)
+}
+
 // WhyUnwell is why the service does not run here as it should; "": it does.
 func (s *Runner) WhyUnwell() string {
 	s.mu.Lock()

@@ -45,8 +45,12 @@ func TestAServiceThatEndsAgainAndAgainIsDownAndNotActiveByTurns(t *testing.T) {
 	if !told.Unhealthy {
 		t.Error("it is called well as soon as it runs")
 	}
-	now = now.Add(provesItself)
-	if s.Tend(now); told.Unhealthy || !told.Ready || s.WhyDown() != "" {
+	atOnce := s.Recovering()
+	if now = now.Add(time.Second); atOnce || !s.Recovering() {
+		t.Errorf("recovering at once: %v, after a second: %v", atOnce, s.Recovering())
+	}
+	now = now.Add(provesItself - time.Second)
+	if s.Tend(now); told.Unhealthy || s.Recovering() || !told.Ready || s.WhyDown() != "" {
 		t.Errorf("it has run for a while, and its node says %+v: %s", told, s.WhyDown())
 	}
 }

@@ -206,7 +206,8 @@ type Service struct {
 
 	RestartPending bool `json:"restart_pending,omitempty"` // the reporting node has yet to restart it for a spec change
 
-	Provisional bool `json:"-"` // the reporting daemon is not admitted yet, so it does not know the epoch, InSync and PinnedTo
+	Recovering  bool `json:"recovering,omitempty"` // it is ready again, and counts as failed until it has stayed ready
+	Provisional bool `json:"-"`                    // the reporting daemon is not admitted yet, so it does not know the epoch, InSync and PinnedTo
 
 	UnservedSince Time   `json:"unserved_since,omitzero"` // when its current outage began, according to the availability history
 	PinnedTo      string `json:"pinned_to,omitempty"`     // the node that may serve it without a quorum, because the witness was lost

@@ -64,6 +64,10 @@ func Of(s *api.Status, v *api.Service) Row {
 		r.State = "away (" + v.Site + ")"
 	case v.State == api.StateStarting && r.unconfirmed(): // the daemon reports this state until it learns that the service is ready
 		r.State = unknown
+	case v.State == api.StateFailed && v.Remote != nil && v.Remote.MayServe:
+		r.State = unknown
+	case v.Recovering:
+		r.State = "recovering"
 	}
 	r.Rank, r.Tone = r.severity()
 	r.Protection, r.Summary = r.protection(), r.summary()
@@ -130,7 +134,7 @@ func (r Row) summary() string {
 		return unknown
 	case r.ServedHere():
 		return v.Protection
-	case v.State == api.StateFailed || v.State == api.StateActive:
+	case v.State == api.StateFailed && !v.Recovering || v.State == api.StateActive:
 		return api.Down
 	}
 	return r.State

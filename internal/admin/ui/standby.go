@@ -9,7 +9,12 @@ import (
 // StandbyState is the state of a service's standby as screens show it. It is empty if there is nothing to add to the
 // standby's name. JSON keeps the released values.
 func StandbyState(s *api.Status, v *api.Service) string {
+	ready := v.StandbyState == "ready" || v.StandbyState == "in-sync"
 	switch m := s.Member(v.Standby); {
+	case ready && slices.Contains(v.ProtectionReasons, api.ReasonVerifyFailed):
+		return api.ReasonVerifyFailed
+	case ready && slices.Contains(v.ProtectionReasons, api.ReasonStartFailed):
+		return api.ReasonStartFailed
 	case v.StandbyState == "in-sync" || v.State == api.StateStopped:
 		return ""
 	case m != nil && (m.State == api.MemberDrained || m.State == api.MemberDraining):

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -214,7 +215,7 @@ func serviceRow(s *api.Status, v *api.Service) []cell {
 	switch outlook := v.EffectiveOutlook(); {
 	case outlook.IsDown():
 		fate.style = red
-	case outlook == api.OutlookFailover:
+	case outlook == api.OutlookFailover && !slices.ContainsFunc(v.ProtectionReasons, func(r string) bool { return slices.Contains(api.StandbyDoubts, r) }):
 		fate.style = green
 	}
 	r := health.Of(s, v)
@@ -545,7 +546,7 @@ func parts(w io.Writer, s *api.Status, v *api.Service, o Options) {
 		if p.State == "running" || p.State == "stopped" && idle {
 			continue
 		}
-		t := clean(p.Name) + " " + orDash(p.State)
+		t := clean(p.Name) + " " + orDash(p.State) + " on " + clean(s.Node)
 		if p.Restarts > 0 {
 			t += ", " + count(int64(p.Restarts), "restart")
 		}

@@ -134,6 +134,7 @@ type tally struct {
 	full                     []string // those of served whose writes fail for lack of space
 	down                     []string // failed, held or overdue
 	remote                   []string // those of down that the other site may have taken over
+	recovering               []string // those of down that are ready again
 	starting                 []string // not ready yet, or moving
 	isolated                 bool     // there is no quorum, and unreachable nodes may be running the unknown services
 }
@@ -154,6 +155,8 @@ func tallyOf(s *api.Status) (t tally) {
 		case c == api.ClientsUnknown:
 			t.unknown = append(t.unknown, v.Name)
 			t.isolated = t.isolated || !s.Cluster.Quorum && v.State != api.StateAway && len(unreachableNodes(s, v)) > 0
+		case v.Recovering:
+			t.down, t.recovering = append(t.down, v.Name), append(t.recovering, v.Name)
 		case InTransit(v):
 			t.starting = append(t.starting, v.Name)
 		default:
@@ -202,7 +205,8 @@ func (t *tally) impact() string {
 			out = append(out, all+" services are "+predicate)
 		}
 	}
-	say(slices.DeleteFunc(slices.Clone(t.down), func(name string) bool { return slices.Contains(t.remote, name) }), "down.")
+	say(slices.DeleteFunc(slices.Clone(t.down), func(name string) bool { return slices.Contains(t.remote, name) || slices.Contains(t.recovering, name) }), "down.")
+	say(t.recovering, "running again, but not yet stable.")
 	say(t.remote, "down at this site, but may be running at the other site.")
 	if t.isolated {
 		say(t.unknown, "down here. Whether clients are served elsewhere is unknown.")

@@ -466,26 +466,32 @@ func (r *reading) maintenance() *api.Headline {
 
 // reasonTitles say why services are degraded. The verb is replaced by the services.
 var reasonTitles = map[string]string{
-	api.ReasonNoStandby:         "No standby is ready to take over %s.",
-	api.ReasonStandbyBehind:     "A replica of %s is not in sync.",
-	api.ReasonWitnessLost:       "Automatic failover is suspended for %s.",
-	api.ReasonNoSpareVote:       "The failure of one more member could stop %s.",
-	api.ReasonApprovalNeeded:    "A failover of %s needs confirmation.",
-	api.ReasonHeld:              "The failover limit is reached for %s.",
-	api.ReasonFenceUnverified:   "Fencing is not verified for %s.",
-	api.ReasonVerifyFailed:      "The standby of %s failed a check.",
-	api.ReasonVerifyPending:     "The standby of %s has not been verified yet.",
-	api.ReasonQuorumAtRisk:      "A failover of %s may fail.",
-	api.ReasonCheckFailed:       "A check of %s is failing.",
-	api.ReasonStartFailed:       "A start failed on the standby of %s.",
-	api.ReasonCheckPaused:       "A check of the standby of %s is paused.",
-	api.ReasonSiteSilent:        "The other site has not reported on %s.",
-	api.ReasonSiteDegraded:      "A node failure at the other site could stop %s.",
-	api.ReasonSiteManual:        "Automatic site failover is not possible for %s.",
-	api.ReasonRemoteResync:      "The remote replica of %s is not in sync.",
-	api.ReasonRemoteUnable:      "The other site cannot take over %s.",
-	api.ReasonRemoteBehind:      "The remote replica of %s is behind.",
-	api.ReasonRemoteUnreachable: "The remote replica of %s is unreachable.",
+	api.ReasonNoStandby:           "No standby is ready to take over %s.",
+	api.ReasonStandbyBehind:       "A replica of %s is not in sync.",
+	api.ReasonWitnessLost:         "Automatic failover is suspended for %s.",
+	api.ReasonNoSpareVote:         "The failure of one more member could stop %s.",
+	api.ReasonApprovalNeeded:      "A failover of %s needs confirmation.",
+	api.ReasonHeld:                "The failover limit is reached for %s.",
+	api.ReasonFenceUnverified:     "Fencing is not verified for %s.",
+	api.ReasonVerifyFailed:        "The standby of %s failed a check.",
+	api.ReasonVerifyPending:       "The standby of %s has not been verified yet.",
+	api.ReasonQuorumAtRisk:        "A failover of %s may fail.",
+	api.ReasonCheckFailed:         "A check of %s is failing.",
+	api.ReasonStartFailed:         "A start failed on the standby of %s.",
+	api.ReasonCheckPaused:         "A check of the standby of %s is paused.",
+	api.ReasonStartOrder:          "A failover of %s would wait for another service of the group.",
+	api.ReasonFenceDeviceFailed:   "A failover of %s may need manual fencing.",
+	api.ReasonFenceDeviceUntested: "A fence device for %s has not been tested yet.",
+	api.ReasonRemoteMissing:       "The second site has no replica of %s.",
+	api.ReasonRemoteDiffers:       "The sites differ, so a site failover of %s may fail.",
+	api.ReasonRemoteUnknown:       "It is unknown whether a site failover of %s would work.",
+	api.ReasonSiteSilent:          "The other site has not reported on %s.",
+	api.ReasonSiteDegraded:        "A node failure at the other site could stop %s.",
+	api.ReasonSiteManual:          "Automatic site failover is not possible for %s.",
+	api.ReasonRemoteResync:        "The remote replica of %s is not in sync.",
+	api.ReasonRemoteUnable:        "The other site cannot take over %s.",
+	api.ReasonRemoteBehind:        "The remote replica of %s is behind.",
+	api.ReasonRemoteUnreachable:   "The remote replica of %s is unreachable.",
 }
 
 // degradedByMaintenance reports whether a pause or a drain accounts for the reduced protection of a service.
@@ -547,7 +553,7 @@ func (r *reading) degraded() *api.Headline {
 }
 
 func remoteFault(v *api.Service) bool {
-	return v.Remote != nil && reasonTitles[v.Remote.State] != "" && slices.Contains(v.ProtectionReasons, v.Remote.State)
+	return v.Remote != nil && v.Remote.State != api.ReasonRemoteUnknown && reasonTitles[v.Remote.State] != "" && slices.Contains(v.ProtectionReasons, v.Remote.State)
 }
 
 // quorumRisk names the reachable members that cannot take part in a failover.

@@ -76,4 +76,5 @@ type Report struct {
 	Listens    []string // the addresses on which it was last seen to listen
 	ListensUDP []string
 	Down       string // why it does not serve; "" if no reason is known
+	Recovering bool   // it is ready again, but Down has not ended yet
 }

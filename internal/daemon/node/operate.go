@@ -82,7 +82,8 @@ func (r running) Service(name string) local.Service {
 
 // Report returns what only this node knows about the service.
 func (s *hosted) Report(self string) local.Report {
-	out := local.Report{Spec: s.Spec(), Checks: checksOf(s, self), Names: namesOf(s), Listens: s.listens(false), ListensUDP: s.listens(true), Down: s.WhyDown()}
+	out := local.Report{Spec: s.Spec(), Checks: checksOf(s, self), Names: namesOf(s), Listens: s.listens(false), ListensUDP: s.listens(true), Down: s.WhyDown(),
+		Recovering: s.Recovering()}
 	for _, p := range s.Processes() {
 		out.Processes = append(out.Processes, api.Process{Name: p.Name, State: p.State, PID: p.PID, Restarts: p.Restarts})
 	}

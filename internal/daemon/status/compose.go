@@ -78,6 +78,7 @@ func (in *inputs) compose() (*api.Status, map[string]*outage) {
 	st.Cluster.UnreachableSites = in.unreachableSites
 	for i := range st.Services {
 		v := &st.Services[i]
+		in.addRecovery(v)
 		addFailedCheck(v, st.Alarms)
 		addFullVolume(v, st.Alarms)
 		addDisconnectedActive(v, st.Alarms)
@@ -94,6 +95,21 @@ func (in *inputs) compose() (*api.Status, map[string]*outage) {
 		v.Remedy = knownRemedy(v, outages[v.Name], in.sites[v.Name])
 	}
 	return st, outages
+}
+
+// addRecovery marks a failed service that its active node reports as ready again. Heartbeats do not carry that.
+func (in *inputs) addRecovery(v *api.Service) {
+	if v.State != api.StateFailed || v.Outlook != api.OutlookDown {
+		return
+	}
+	if r := in.services[v.Name].report; r != nil && v.Active == in.self {
+		v.Recovering = r.Recovering
+	} else if peer := in.peers[v.Active]; peer != nil && peer.Service(v.Name) != nil {
+		v.Recovering = peer.Service(v.Name).Recovering
+	}
+	if v.Recovering {
+		v.IfActiveFails = "not yet stable on " + v.Active
+	}
 }
 
 func (in *inputs) addServiceHere(out *api.Service) {

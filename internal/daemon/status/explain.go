@@ -59,6 +59,8 @@ func whyNotServing(s *api.Service) string {
 	switch {
 	case s.Outlook == api.OutlookFailsEverywhere:
 		text = s.Name + " is down"
+	case s.Recovering:
+		text = s.Name + " is running again on " + s.Active + ", but is not yet stable after its failure"
 	case s.State == api.StateFailed:
 		text = s.Name + " is not running on " + s.Active
 	default:

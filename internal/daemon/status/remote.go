@@ -66,6 +66,9 @@ func (e *bothSites) cover(v *api.Service) {
 	switch {
 	case v.Protection == api.Down:
 		v.Remote.MayServe = e.silent && e.service != nil && e.service.State == api.SiteUnconfirmed
+		if v.Remote.MayServe {
+			v.SetOutlook(api.OutlookUnknown, "unknown: may be running at "+v.Remote.Site)
+		}
 	case v.Remote.State != api.RemoteInSync:
 		v.Protection, v.ProtectionReasons = api.Degraded, append(v.ProtectionReasons, v.Remote.State)
 	case v.Protection == api.Protected && e.service.ArbiterUnreachable():

@@ -77,6 +77,14 @@ func TestStateAndProtectionOfAService(t *testing.T) {
 	when("fence device untested", func(r *rig) { r.ApplySpec(daemontest.FencedDB) }, "Protection:degraded", "Note:", "pdu")
 	when("standby failed verification", func(r *rig) { r.failures = []api.VerifyFinding{{Service: "db", Member: "b"}} },
 		"Protection:degraded", api.ReasonVerifyFailed, "failover to b may fail")
+	when("standby of a degraded service failed verification", func(r *rig) {
+		r.unready("b")
+		r.failures = []api.VerifyFinding{{Service: "db", Member: "b"}}
+	}, "IfActiveFails:failover to b may fail")
+	when("standby of a paused service failed verification", func(r *rig) {
+		r.desire("pause")
+		r.failures = []api.VerifyFinding{{Service: "db", Member: "b"}}
+	}, "IfActiveFails:manual failover to b may fail")
 	when("volume full", func(r *rig) { r.raise(alarm.DiskFull.Code, "db", "full") },
 		"Protection:degraded ProtectionReasons:[disk-full]")
 }
@@ -240,4 +248,18 @@ func TestAServiceAtTheOtherSiteKeepsItsGroupAndJobs(t *testing.T) {
 	}
 	when("group", away(`group = "shop"`), "State:away", "Group:shop", "GroupMembers:[db]")
 	when("drill", away("rewind {}\n"+`drill { every = "24h" }`), "State:away", "Kind:drill", "Elsewhere:true")
+}
+
+func TestAServiceThatIsReadyAgainIsNotCalledDown(t *testing.T) {
+	when := daemontest.Cases(t, newRig, func(r *rig) string { return r.status().Headline.Line() + r.showDB() })
+	want := []string{"db is running again, but not yet stable.", "State:failed", "!is down", "!DOWN"}
+	when("here", func(r *rig) {
+		r.unhealthy("a")
+		r.here = &localService{report: local.Report{Recovering: true}}
+	}, want...)
+	when("on another node", func(r *rig) {
+		r.Grant("db", "b")
+		r.unhealthy("b")
+		r.answer(api.Status{Services: []api.Service{{Name: "db", Recovering: true}}})
+	}, want...)
 }

@@ -41,6 +41,10 @@ func TestAServiceWithTwoSites(t *testing.T) {
 		"[site-down]", "OwnerState:failed")
 	when("away without a quorum", there(api.Serving{Node: "x", State: api.StateFailed, Protection: api.Down}),
 		"Protection:down", "[site-silent]", "!OwnerState:")
+	when("the other site may have taken over", func(r *rig) {
+		r.loseActive()
+		r.siteDown, r.survey.Services[0].State = true, api.SiteUnconfirmed
+	}, "IfActiveFails:unknown: may be running at lyon")
 	when("away and stopped", there(api.Serving{State: api.StateStopped, Protection: api.Protected}), "stopped at lyon",
 		"!Remote:")
 }

@@ -19,9 +19,7 @@ func addStandbyDoubts(out *api.Service, st *state.State, now time.Time) {
 		return
 	}
 	degrade := func(reason, risk, note string) {
-		if out.Protection == api.Protected {
-			out.SetOutlook(out.Outlook, "failover to "+out.Standby+" may "+risk)
-		}
+		doubtFailover(out, risk)
 		if !slices.Contains(out.ProtectionReasons, reason) {
 			out.ProtectionReasons = append(slices.Clip(out.ProtectionReasons), reason)
 		}
@@ -48,6 +46,16 @@ func addStandbyDoubts(out *api.Service, st *state.State, now time.Time) {
 				names = append(names, name)
 			}
 		}
+	}
+}
+
+// doubtFailover adds a risk to a forecast that names the standby without any qualification.
+func doubtFailover(v *api.Service, risk string) {
+	switch failover := "failover to " + v.Standby; v.IfActiveFails {
+	case api.TakesOver(v.Standby):
+		v.IfActiveFails = failover + " may " + risk
+	case "manual " + failover, failover + " after approval":
+		v.IfActiveFails += " may " + risk
 	}
 }
 

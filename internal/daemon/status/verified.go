@@ -17,9 +17,7 @@ func addVerifyFailures(st *api.Status, failures []api.VerifyFinding) {
 			continue
 		}
 		degrade := func(reason string) {
-			if v.Protection == api.Protected || slices.Contains(v.ProtectionReasons, api.ReasonVerifyPending) {
-				v.SetOutlook(v.Outlook, "failover to "+v.Standby+" may fail")
-			}
+			doubtFailover(v, "fail")
 			v.Protection, v.ProtectionReasons = api.Degraded, append(v.ProtectionReasons, reason)
 		}
 		if quorumAtRisk(st, v) {
