@@ -93,7 +93,7 @@ var (
 			"was reverted. Restoring a site from an older backup has the same effect.",
 		Action: "Find the change with `hanode spec show VERSION`, and apply it again at the site that owns the " +
 			"service.",
-		Clears: "After 24 hours"})
+		Clears: "When the replaced lines are applied again, or after 24 hours"})
 
 	ResyncNoSpace = declare(Kind{Code: "resync-no-space", Severity: Crit, Ends: WithCopy,
 		Text: "the resync of {object} has paused because there is not enough disk space to keep this replica " +

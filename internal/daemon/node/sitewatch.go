@@ -6,16 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/alarm"
-	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
-	"github.com/hanode/hanode/internal/daemon/member"
-	"github.com/hanode/hanode/internal/daemon/status"
 )
-
-// revertedLasts is how long the alarm about a replaced spec change stays active.
-const revertedLasts = 24 * time.Hour
 
 // compareSites surveys both sites periodically and raises the alarms about their differences.
 // Without another site it sleeps until the log changes.
@@ -53,19 +46,8 @@ func (n *Node) raiseDifferences(st *api.SiteStatus) {
 			look.raise(alarm.SiteClock, l.Site, fmt.Sprintf("%s is %s %s", l.Guest, l.Clock.Text(), st.Node))
 		}
 	}
-	for _, e := range member.Ask(n.m, revertedChanges) {
+	for _, e := range n.reverted.outstanding(n.m.Snapshot().State()) {
 		look.raise(alarm.SpecReverted, e.Object, e.Text)
 	}
 	look.clearOthers(alarm.SiteDiffers, alarm.SiteClock, alarm.SpecReverted)
-}
-
-// revertedChanges are the recent events about replaced spec changes, the newest for each service.
-func revertedChanges(c *decide.Core) map[string]state.Event {
-	found := map[string]state.Event{}
-	for _, e := range c.State().Events {
-		if e.Kind == status.EventReverted && time.Since(time.UnixMilli(e.At)) < revertedLasts && c.State().ServiceByName(e.Object) != nil {
-			found[e.Object] = e
-		}
-	}
-	return found
 }

@@ -305,5 +305,11 @@ func TestALostChangeIsReportedEvenIfItRestoredAnEarlierText(t *testing.T) {
 		w.Must(err)
 		a.Start()
 		w.Until("the alarm is raised", reverted)
+		c.Apply(strings.Replace(string(c.State().Spec.Source), "priority = 2", "priority = 3", 1))
+		if time.Sleep(10 * time.Second); !reverted() {
+			w.Error("a different change cleared the alarm")
+		}
+		c.Apply(strings.Replace(string(c.State().Spec.Source), "priority = 3", "priority = 1", 1))
+		w.Until("the alarm is cleared", func() bool { return !reverted() })
 	})
 }
