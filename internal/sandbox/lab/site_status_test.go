@@ -62,7 +62,10 @@ func TestAPortConflictAtTheSecondSiteEndsProtection(t *testing.T) {
 	o.degradedFor(nodeA, api.ReasonRemoteUnable)
 	t.Log("degraded after", time.Since(began))
 	o.sees(nodeA, "hanode alarm list", "at lyon is not ready", siteWait)
-	t.Log("alarm after", time.Since(began))
+	took := time.Since(began)
+	if t.Log("alarm after", took); took > 15*time.Second {
+		t.Error("the conflict was not reported within 15 s")
+	}
 	o.types(lyon, "kill $(cat rival)")
 	o.types(nodeA, "hanode wait db --for protected --timeout 90s")
 }
