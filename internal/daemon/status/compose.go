@@ -75,6 +75,7 @@ func (in *inputs) compose() (*api.Status, map[string]*outage) {
 		addOtherNodes(st, in.peers)
 	}
 	addVerifyFailures(st, in.verifyFailures)
+	inheritDoubts(st, in.cluster.State().Compiled())
 	st.Cluster.UnreachableSites = in.unreachableSites
 	for i := range st.Services {
 		v := &st.Services[i]

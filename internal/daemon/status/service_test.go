@@ -263,3 +263,18 @@ func TestAServiceThatIsReadyAgainIsNotCalledDown(t *testing.T) {
 		r.answer(api.Status{Services: []api.Service{{Name: "db", Recovering: true}}})
 	}, want...)
 }
+
+func TestAServiceIsNotProtectedIfItsPrerequisiteMayFailOnTheStandby(t *testing.T) {
+	when := daemontest.Cases(t, newRig, (*rig).showDB)
+	for line, want := range map[string]string{
+		"":                   "Protection:protected",
+		`requires = ["web"]`: "[verify-failed] IfActiveFails:failover to b may fail",
+		`after = ["web"]`:    "[verify-failed] IfActiveFails:failover to b may fail",
+	} {
+		when(line, func(r *rig) {
+			r.ApplySpec(daemontest.Service("db", line) + daemontest.Web)
+			r.Grant("web", "a")
+			r.failures = []api.VerifyFinding{{Service: "web", Member: "b"}}
+		}, want)
+	}
+}

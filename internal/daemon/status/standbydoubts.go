@@ -49,6 +49,36 @@ func addStandbyDoubts(out *api.Service, st *state.State, now time.Time) {
 	}
 }
 
+// inheritDoubts degrades each service that requires or starts after another one, if both would fail over to the same standby
+// and the other one may not start there.
+func inheritDoubts(st *api.Status, spec *cluster.Spec) {
+	for _, reason := range []string{api.ReasonVerifyFailed, api.ReasonStartFailed} {
+		var doubted []*api.Service
+		for i := range st.Services {
+			if v := &st.Services[i]; slices.Contains(v.ProtectionReasons, reason) {
+				doubted = append(doubted, v)
+			}
+		}
+		for ; len(doubted) > 0; doubted = doubted[1:] {
+			first := doubted[0]
+			for i := range spec.Services {
+				s := &spec.Services[i]
+				if !slices.Contains(s.Requires, first.Name) && !slices.Contains(s.After, first.Name) {
+					continue
+				}
+				v := st.Service(s.Name)
+				if v == nil || v.Protection == api.Down || v.Active != first.Active || v.Standby != first.Standby || slices.Contains(v.ProtectionReasons, reason) {
+					continue
+				}
+				doubtFailover(v, "fail")
+				v.Protection, v.ProtectionReasons = api.Degraded, append(slices.Clip(v.ProtectionReasons), reason)
+				v.Note = cmp.Or(v.Note, "the service depends on "+first.Name+", which may not start on "+v.Standby)
+				doubted = append(doubted, v)
+			}
+		}
+	}
+}
+
 // doubtFailover adds a risk to a forecast that names the standby without any qualification.
 func doubtFailover(v *api.Service, risk string) {
 	switch failover := "failover to " + v.Standby; v.IfActiveFails {
