@@ -72,11 +72,11 @@ var (
 
 	SiteDiffers = declare(Kind{Code: "site-differs", Severity: Warn, Ends: WithService,
 		Text:    "{object} might fail to start at its other site: {why}",
-		Remedy:  "make users, groups and same_files identical on the nodes of both sites; see hanode site status",
+		Remedy:  "correct that on the named nodes; hanode verify {object} shows the details",
 		Section: SiteSection,
-		Meaning: "A user, a group or one of the `same_files` differs between the nodes of the two sites. Planned " +
+		Meaning: "A user, a group or one of the `same_files` differs between the nodes of the two sites, or a node of the second site has failed verification. Planned " +
 			"moves between the sites are refused until this is fixed.",
-		Action: "Make them identical."})
+		Action: "Make them identical, or follow the remedy of `hanode verify`."})
 
 	SiteClock = declare(Kind{Code: "site-clock", Severity: Warn,
 		Text:    "the clocks of this site and site {object} differ: {how}",

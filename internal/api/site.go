@@ -174,6 +174,8 @@ type SiteCopy struct {
 
 	Distrusted bool `json:"distrusted,omitempty"` // it was restored or changed outside hanode
 
+	VerifyFailed string `json:"verify_failed,omitempty"` // why a start would probably fail; a failover is still attempted
+
 	Planned  bool   `json:"planned,omitempty"`  // capacity, requires and apart place the service on this node
 	Unplaced string `json:"unplaced,omitempty"` // why no node could run the service if all services of its site failed over
 }

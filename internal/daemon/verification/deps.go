@@ -41,6 +41,7 @@ type peerDirectory interface {
 type reporter interface {
 	Decisions(ctx context.Context, n int) ([]api.Decision, error)
 	Status(ctx context.Context, q api.StatusQuery) (*api.Status, error)
+	Surveyed(service string) api.SiteService
 }
 
 type localMember interface {

@@ -81,6 +81,8 @@ func (f *fixture) Call(_ context.Context, site, node, _ string, _, reply any) er
 	return json.Unmarshal([]byte(`{"Services": {"db": {"Why": "sent by `+node+` at `+site+`"}}}`), reply)
 }
 
+func (f *fixture) Surveyed(string) api.SiteService { return api.SiteService{} }
+
 func (f *fixture) Decisions(context.Context, int) ([]api.Decision, error) { return nil, nil }
 func (f *fixture) Health() []membership.Health                            { return f.health }
 func (f *fixture) Visit(string) site.Visit                                { return site.Visit{Heard: f.heard} }

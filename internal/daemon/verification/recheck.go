@@ -1,6 +1,7 @@
 package verification
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -62,18 +63,23 @@ func (v *Verifier) FilesChanged(service string) bool {
 	return ok && v.machine.Changed(d.(*verify.Deployment).Inputs) && v.inputs.CompareAndDelete(service, d)
 }
 
-// outdated returns the services whose last result on this node is no longer evidence, and whether each has an active node.
+// outdated returns the services whose last result on this node is no longer evidence, and whether each has an active node at either site.
 func (v *Verifier) outdated(st *state.State) map[string]bool {
 	due, kept, failures := map[string]bool{}, map[string]*checked{}, v.FailuresHere()
 	retry := v.retry.Swap(false)
 	for i := range st.Services {
 		s := &st.Services[i]
-		sv, c, active := st.Compiled().Service(s.Name), v.checked[s.Name], st.MemberName(s.Lock.Holder.Node)
+		sv, c := st.Compiled().Service(s.Name), v.checked[s.Name]
 		if sv == nil || v.Local.Service(s.Name) == nil {
 			continue
 		}
 		if c == nil || c.spec != sv && !reflect.DeepEqual(c.spec, sv) {
 			c = &checked{passed: verify.Passed{}, finished: v.Verified(s.Name)}
+		}
+		active, known := st.MemberName(s.Lock.Holder.Node), s.Lock.Holder.Node != 0
+		if s.Lock.Ticket.Elsewhere() {
+			there := v.Reporter.Surveyed(s.Name)
+			active, known = cmp.Or(there.Active, c.active), there.Active != "" && there.Serving != nil && there.Serving.State == api.StateActive
 		}
 		if active == v.Self {
 			c.finished, c.unfinished = nil, 0
@@ -87,7 +93,7 @@ func (v *Verifier) outdated(st *state.State) map[string]bool {
 		}
 		c.spec, c.ignore, c.active, kept[s.Name] = sv, st.Compiled().VerifyIgnore, active, c
 		if !s.Stopped && (active != v.Self || len(sv.Processes)+failures[s.Name] > 0) && time.Since(c.at) >= c.lasts {
-			due[s.Name] = s.Lock.Holder.Node != 0
+			due[s.Name] = known
 		}
 	}
 	for name := range v.checked {
@@ -127,7 +133,7 @@ func (v *Verifier) Recheck(ctx context.Context) (pending bool) {
 	}
 	var names []string
 	for _, s := range f.Status.Services {
-		if due[s.Name] && s.Active == v.checked[s.Name].active && s.State == api.StateActive {
+		if due[s.Name] && (s.State == api.StateAway || s.Active == v.checked[s.Name].active && s.State == api.StateActive) {
 			names = append(names, s.Name)
 		}
 	}
@@ -206,6 +212,11 @@ func (v *Verifier) participants(st *state.State, names []string) (others []sourc
 		}
 		if judged[m.Name] = services; len(asked.services) > 0 {
 			others = append(others, asked)
+		}
+	}
+	for _, g := range st.Guests {
+		if active := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return v.checked[name].active != g.Name }); len(active) > 0 {
+			others = append(others, source{name: g.Name, site: g.Site, services: active})
 		}
 	}
 	return others, judged

@@ -107,6 +107,40 @@ func TestAStandbyIsVerifiedAtApplyAndWhenItsFilesChange(t *testing.T) {
 	})
 }
 
+func TestTheSecondSiteIsVerified(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		var licensed atomic.Bool
+		failWhen(w, "license", func(c bubble.Call) bool { return c.Node == "c" && !licensed.Load() })
+		key := filepath.Join(w.TempDir(), "key")
+		s := startTwoSites(w, "c")
+		becomes := func(want string) {
+			began := time.Now()
+			w.Until(want, func() bool {
+				return s.on["a"].Service("db").Remote.State == want && s.on["c"].Service("db").Remote.State == want
+			})
+			if took := time.Since(began); took > 15*time.Second {
+				w.Errorf("%s took %v", want, took)
+			}
+		}
+		applyAndSettle(s.on["a"], twoSiteSpec(w, fmt.Sprintf(`verify "license" { exec = ["/bin/true", %q, "license"] }`, key), ""))
+		becomes(api.ReasonRemoteDiffers)
+		awaitAlarm(w, s.on["a"], alarm.SiteDiffers, "c failed the check")
+		licensed.Store(true)
+		becomes(api.RemoteInSync)
+
+		runs := len(w.Calls("license"))
+		if time.Sleep(time.Minute); len(w.Calls("license")) != runs {
+			w.Error("the checks ran again although nothing has changed")
+		}
+		licensed.Store(false)
+		w.Must(os.WriteFile(key, nil, 0o600))
+		becomes(api.ReasonRemoteDiffers)
+		if _, err := loseParis(s, api.SiteMoveRequest{Service: "db"}); err != nil {
+			w.Errorf("the failure prevented a site failover: %v", err)
+		}
+	})
+}
+
 func TestANewFaultOnBothNodesEndsProtection(t *testing.T) {
 	bubble.Run(t, func(w *bubble.World) {
 		app := filepath.Join(w.TempDir(), "app")

@@ -70,6 +70,7 @@ type reporter interface {
 }
 
 type moveVerifier interface {
+	BlockingFailures() []api.VerifyFinding
 	VerifyMoves(ctx context.Context, o api.Order, what string, p api.Progress, moves ...inventory.Move) ([]string, error)
 }
 

@@ -164,3 +164,23 @@ func judgeSetup(s survey.Views, what string, sv *snapshot.Shared, heir string) (
 	}
 	return "", nil
 }
+
+// verifyFailure describes a check that this node has failed for a service, or returns "".
+func (b *Handlers) verifyFailure(service string) string {
+	for _, f := range b.Verifier.BlockingFailures() {
+		if f.Service == service && f.Member == b.Self {
+			return fmt.Sprintf("%s failed the check %s: %s", b.Self, f.Check, f.Text)
+		}
+	}
+	return ""
+}
+
+// verifyFailures covers every node that could take over, because a site failover chooses by replica.
+func verifyFailures(s survey.Views, sv *snapshot.Shared) (all []string) {
+	for _, k := range s.UsableSpares(sv) {
+		if k.VerifyFailed != "" {
+			all = append(all, k.VerifyFailed)
+		}
+	}
+	return all
+}

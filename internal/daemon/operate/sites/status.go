@@ -114,7 +114,7 @@ func (b *Handlers) ownCopy(ctx context.Context, s *snapshot.Shared, own string) 
 	out := survey.CopyOn(s, own, b.Self)
 	run := b.Local.Service(s.Name)
 	if run != nil && s.Barred == "" {
-		out.NotReady = run.WhyUnready()
+		out.NotReady, out.VerifyFailed = run.WhyUnready(), b.verifyFailure(s.Name)
 	}
 	if run != nil && out.NoVolumes {
 		out.State, out.AgeMs, out.Unable = "follows", 0, cmp.Or(s.Barred, run.WhyUnready())
@@ -278,7 +278,7 @@ func outlookOf(s survey.Views, sv *snapshot.Shared, peerSilent time.Duration) ap
 	for _, d := range differences {
 		out.Differences = append(out.Differences, d.What)
 	}
-	out.NotCompared = notCompared
+	out.Differences, out.NotCompared = append(out.Differences, verifyFailures(s, sv)...), notCompared
 	heir, _ := s.Taker(sv, true)
 	if heir != nil {
 		if out.LossMs = heir.AgeMs; heir.AgeMs >= 0 {
