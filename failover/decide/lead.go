@@ -328,7 +328,7 @@ func (c *Core) grant(v *service, m *move) {
 			}
 		}
 	}
-	if dec.Kind == "start" && s.Lock.Data && c.isForked(s) {
+	if dec.Kind == "start" && s.Lock.Data && isForked(c.st, s) {
 		dec.Sentence = fmt.Sprintf("%s started %s from its own replica after an operator recovered or restored the cluster", dec.To, s.Name)
 	}
 	cmd := &state.Command{Who: d.By, Grant: &state.Grant{Grant: g, Service: v.no, Automatic: d.Automatic}, Decision: dec}

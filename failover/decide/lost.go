@@ -16,25 +16,30 @@ func (c *Core) lostBy(v *service, g lock.Grant) string {
 		return ""
 	}
 	release := v.released[s.Lock.Epoch]
-	p := claim.Promotion{Spec: c.spec(v), InSync: true, SameNode: g.To.Node == s.Lock.Holder.Node, // the lock refuses any other replica
-		NeverServed: s.Lock.Epoch == 0 || c.st.NeverServed(s), Flushed: release.drained(), FlushedAtShutdown: c.st.FlushedAtShutdown(s)}
-	p.Stale = c.facts(v).Stale(g.To.Node)
-	p.Recreated = s.Lock.Holder.Node != 0 && s.Lock.Holder.Inc == 0 && p.Spec != nil && len(p.Spec.Volumes) > 0 && s.Files > 1
-	p.Forked = c.isForked(s)
+	p := PromotionEvidence(c.st, s)
+	p.SameNode, p.Flushed, p.Stale = g.To.Node == s.Lock.Holder.Node, release.drained(), c.facts(v).Stale(g.To.Node)
 	if len(g.Reports) > 0 {
 		p.CachesLost = plan.WhyAllLostWrites(&s.Lock)
-	}
-	if arrival := c.st.Decision(s.SiteMove.Decision); arrival != nil && arrival.MayHaveLostWrites() {
-		p.LostOnArrival = arrival.Lost
 	}
 	return p.Loss().String()
 }
 
+// PromotionEvidence is what the log proves about the next Grant of a service. The decision and its forecast both start from it.
+func PromotionEvidence(st *state.State, s *state.Service) claim.Promotion {
+	p := claim.Promotion{Spec: st.Compiled().Service(s.Name), InSync: true, // the lock refuses any other replica
+		NeverServed: s.Lock.Epoch == 0 || st.NeverServed(s), FlushedAtShutdown: st.FlushedAtShutdown(s), Forked: isForked(st, s)}
+	p.Recreated = s.Lock.Holder.Node != 0 && s.Lock.Holder.Inc == 0 && p.Spec != nil && len(p.Spec.Volumes) > 0 && s.Files > 1
+	if arrival := st.Decision(s.SiteMove.Decision); arrival != nil && arrival.MayHaveLostWrites() {
+		p.LostOnArrival = arrival.Lost
+	}
+	return p
+}
+
 // isForked reports whether a service has not started since the cluster was recovered or restored.
-func (c *Core) isForked(s *state.Service) bool {
-	last := c.st.Decision(s.LastMove) // a site claim raises the epoch without a move
+func isForked(st *state.State, s *state.Service) bool {
+	last := st.Decision(s.LastMove) // a site claim raises the epoch without a move
 	recovered := s.Lock.Holder.Node == 0 && s.Lock.Forced != 0 && (last == nil || last.EpochTo < s.Lock.Forced)
-	return c.st.ForkCount > 0 && (recovered || s.Since == 0 && s.AwaitsFirstStart())
+	return st.ForkCount > 0 && (recovered || s.Since == 0 && s.AwaitsFirstStart())
 }
 
 // drained also understands older versions, which do not set Flushed. They send these kinds only after a drain.

@@ -10,6 +10,7 @@ import (
 	"github.com/hanode/hanode/cluster/lock"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/claim"
+	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/admit"
@@ -48,7 +49,8 @@ func outageOf(self string, c *snapshot.Detail, view *plan.View, s *state.Service
 	if f == nil || f.Spec == nil || f.Spec.Run == "everywhere" || s.Stopped {
 		return nil
 	}
-	failover := claim.Promotion{Spec: f.Spec, InSync: true, Stale: look.Outlook.Stale != 0}
+	failover := decide.PromotionEvidence(st, s)
+	failover.Stale = look.Outlook.Stale != 0
 	if f.PowerLost {
 		failover.CachesLost = plan.WhyAllLostWrites(&s.Lock)
 	}

@@ -31,6 +31,13 @@ func TestTheRemedyForAServiceThatIsDown(t *testing.T) {
 	when("manual", func(r *rig) { r.spec(volume, `failover = "manual"`) }, "[hanode failover db]")
 	when("approval", func(r *rig) { r.spec(volume, `approvers = ["operator"]`) }, "[hanode approve db]")
 	when("drained", func(r *rig) { r.drain("a") }, "[hanode member undrain a]")
+	when("drained after a recovery", func(r *rig) {
+		r.drain("a")
+		r.Edit(func(st *state.State) { st.ForkCount = 1 })
+		r.edit(func(s *state.Service) {
+			s.Lock.Holder.Node, s.Lock.Holder.Inc, s.Lock.Forced, s.LastMove = 0, 0, s.Lock.Epoch, 0
+		})
+	}, "[hanode member undrain a]", "recovered or restored", "CanLoseData:true")
 	when("avoided", func(r *rig) { r.edit(func(s *state.Service) { s.Avoids = []state.Avoid{{Node: "a"}} }) },
 		"[hanode service avoid db --clear]")
 	when("fencing failed", func(r *rig) {
