@@ -115,7 +115,15 @@ func (p Promotion) Loss() Loss {
 	return Loss{text: text}
 }
 
-// RecordedLoss checks the loss that a decision has recorded against the service's spec, which is nil if the service is gone.
+// RestartLoss is the loss when a failed service is restarted on its active node. atRisk is false if no replica depends on its processes.
+func RestartLoss(s *cluster.ServiceSpec) (loss Loss, atRisk bool) {
+	if !ReplicatesItself(s) {
+		return Loss{}, false
+	}
+	return Loss{text: "unknown, because the service was restarted in place with only the data that it had saved, and its standby may have copied that state"}, true
+}
+
+// RecordedLoss checks the loss that a decision has recorded against the service's spec at that time, which may be nil.
 // A leader with an older version denies any loss even if hanode does not hold the data, and a site move judges only the volumes.
 func RecordedLoss(text string, s *cluster.ServiceSpec) string {
 	if s != nil && !storesData(s) && slices.Contains([]string{noLoss, "nothing acknowledged", Nothing}, text) {

@@ -263,12 +263,21 @@ func (s *Runner) onProcess(e supervise.Event) {
 			s.w.Event(state.Event{Kind: "process-restarted", Object: s.Name, Severity: "warn",
 				Text: fmt.Sprintf("process %s of %s is being restarted on %s: %s", e.Process, s.Name, s.w.Node, e.Reason)})
 		}
+		if e.Kind == supervise.Restarting && e.Role == supervise.Active {
+			s.reportRestart("process " + e.Process + ": " + e.Reason)
+		}
 		if e.Pid != 0 { // an OCF agent has no main process
 			log = log.With("pid", e.Pid, "code", e.Code, "signal", e.Signal.String())
 		}
 		log.Info("process "+e.Kind.String(), "why", e.Reason)
 	case supervise.Ready, supervise.Started:
 		log.Debug("process "+e.Kind.String(), "pid", e.Pid)
+	}
+}
+
+func (s *Runner) reportRestart(why string) {
+	if s.active.Load() && s.w.Restarting != nil {
+		s.w.Restarting(s.Spec(), why)
 	}
 }
 

@@ -42,6 +42,8 @@ type World struct {
 
 	Event func(state.Event) // adds to the cluster's events, without blocking; may be nil
 
+	Restarting func(spec *cluster.ServiceSpec, why string) // reports a restart of the active service after a failure, without blocking; may be nil
+
 	Residue     Residue // nil: no service has lasting effects
 	Gate        Gate
 	Addresses   AddressKeeper

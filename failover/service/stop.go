@@ -70,6 +70,7 @@ func (s *Runner) restartProcesses(ctx context.Context, o orderRestart) {
 		stop = s.procs.StopHung
 	}
 	s.mu.Lock()
+	failed := !o.ordered || s.health.gaveUp != ""
 	if s.active.Load() {
 		s.health.gaveUp = "" // the core would take another report of it for a new failure
 	}
@@ -79,6 +80,9 @@ func (s *Runner) restartProcesses(ctx context.Context, o orderRestart) {
 	s.mu.Unlock()
 	if !o.ordered {
 		s.noteFall(o.why)
+	}
+	if failed {
+		s.reportRestart(o.why)
 	}
 	role := s.role()
 	if role == supervise.Standby && (!s.Spec().Hot() || s.w.IsStopped(s.No) || s.rewinding.Load()) {

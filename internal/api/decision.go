@@ -34,6 +34,8 @@ type Decision struct {
 
 	PossibleLossMs Millis `json:"possible_loss_ms,omitempty"` // of a site failover; -1: not known
 	LeaseMs        Millis `json:"lease_ms,omitempty"`         // of a grant: the length of the lease at that time
+
+	Rollback bool `json:"rollback,omitempty"` // this switchover reverted a planned move that had failed
 }
 
 // Lease returns the length of the lease at the time of the decision, or 0 if it is unknown.

@@ -123,7 +123,7 @@ type Incident struct {
 
 	Title   string       `json:"title"`   // what failed: "db01 is unreachable."
 	Summary string       `json:"summary"` // what moved, and for how long services were down
-	Lost    string       `json:"lost"`    // what data was lost, or that this is unknown; "" if no service moved
+	Lost    string       `json:"lost"`    // what data was lost, or that this is unknown; "" if no move or restart put data at risk
 	Actions List[string] `json:"actions"` // what to do, as sentences
 
 	Affected        int                 `json:"affected"`          // number of services that moved or were down
@@ -131,6 +131,8 @@ type Incident struct {
 	LongestOutageMs Millis              `json:"longest_outage_ms"` // -1: unknown, or no service was affected
 	Alarms          List[IncidentAlarm] `json:"alarms"`            // its active alarms, counted by code
 	RecordedBy      List[string]        `json:"recorded_by"`
+
+	LongestOutageBound Bound `json:"longest_outage_bound,omitempty"`
 
 	// Unserved has the periods in which up to 16 of its services were down. Nodes recognize the same outage by them.
 	Unserved []Unserved `json:"unserved,omitempty"`
@@ -172,9 +174,19 @@ type IncidentService struct {
 	Began    Time    `json:"began"`
 	OutageMs Millis  `json:"outage_ms"` // until it was ready again, or so far; -1: unknown
 	Measured bool    `json:"measured"`  // false: OutageMs is an estimate from samples taken every 2 s
-	Lost     string  `json:"lost"`      // as its decision states it; "" if there is none
+	Lost     string  `json:"lost"`      // by its moves and restarts; "" if none put data at risk
 	Note     string  `json:"note"`      // why it moved, or why it is down
+
+	OutageBound Bound `json:"outage_bound,omitempty"`
 }
+
+// Bound qualifies the length of an outage whose start or end was not observed. It is empty otherwise.
+type Bound string
+
+const (
+	LowerBound Bound = "lower"
+	UpperBound Bound = "upper"
+)
 
 // IncidentEntry is one line of an incident's timeline.
 type IncidentEntry struct {

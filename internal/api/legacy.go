@@ -99,11 +99,6 @@ func RevertedMove(kind, reason string) string {
 	return ""
 }
 
-// IsRollback reports whether the sentence of a move describes a rollback. Its kind is switchover, for older versions.
-func IsRollback(sentence string) bool {
-	return strings.HasSuffix(sentence, " failed and was rolled back")
-}
-
 // FollowsRecovery reports whether a decision is the first start after recover or restore.
 func (d *Decision) FollowsRecovery() bool {
 	return strings.HasSuffix(d.Sentence, "recovered or restored the cluster")

@@ -77,6 +77,9 @@ type Serving struct {
 	Listens    List[string] `json:"listens,omitempty"` // as in Service; only from the active node
 	ListensUDP List[string] `json:"listens_udp,omitempty"`
 
+	DownMs    Millis `json:"down_ms,omitempty"`    // for how long it is known to have been down
+	DownExact bool   `json:"down_exact,omitempty"` // the start of that outage was observed
+
 	Unblock *Remedy `json:"unblock,omitempty"` // it is down, and this lets its site fail over normally
 	Recover *Remedy `json:"recover,omitempty"` // it is down without quorum, and this node would accept recover
 }

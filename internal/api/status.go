@@ -210,6 +210,7 @@ type Service struct {
 	Provisional bool `json:"-"`                    // the reporting daemon is not admitted yet, so it does not know the epoch, InSync and PinnedTo
 
 	UnservedSince Time   `json:"unserved_since,omitzero"` // when its current outage began, according to the availability history
+	UnservedExact bool   `json:"-"`                       // if it is away: see Serving.DownExact
 	PinnedTo      string `json:"pinned_to,omitempty"`     // the node that may serve it without a quorum, because the witness was lost
 }
 
@@ -254,6 +255,8 @@ type LastMove struct {
 	ReadyMs  Millis `json:"ready_ms"`
 	ReadyBy  string `json:"ready_by"` // the process or check whose success was awaited
 	Reason   string `json:"reason"`   // "a stopped answering on all links"
+
+	Rollback bool `json:"rollback,omitempty"` // this switchover reverted a planned move that had failed
 }
 
 // Identity is an address that the service answers on.

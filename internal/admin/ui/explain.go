@@ -107,7 +107,7 @@ func decisionTitle(d *api.Decision) string {
 		t += fmt.Sprintf(", epoch %d to %d", d.EpochFrom, d.EpochTo)
 	}
 	switch {
-	case api.IsRollback(d.Sentence):
+	case d.Rollback:
 		return t + ", automatic rollback"
 	case d.OrderedBy == "", d.OrderedBy == "policy" && (d.Kind == "drain" || d.FollowsRecovery()): // an operator caused it in an earlier decision
 		return t

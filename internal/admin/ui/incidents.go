@@ -8,7 +8,6 @@ import (
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/incident"
-	"github.com/hanode/hanode/internal/base/human"
 )
 
 // headline draws the first line of a status. A healthy cluster has none, and an ordinary alarm is shown only at the end,
@@ -118,7 +117,7 @@ func Incidents(w io.Writer, all []api.Incident, o Options) {
 		in := &all[i]
 		outage := "-"
 		if in.Affected > 0 {
-			outage = OutageText(in.LongestOutageMs)
+			outage = incident.LongestOutage(in)
 		}
 		rows = append(rows, []cell{c(clean(in.ID)), incidentState(in), c(fmt.Sprint(in.Affected)), c(outage), c(clean(in.Title))})
 	}
@@ -196,12 +195,4 @@ func incidentServices(w io.Writer, in *api.Incident, all bool, o Options) {
 		fmt.Fprintln(w)
 		hang(w, o, clean(v.Name)+": ", 2, v.Note)
 	}
-}
-
-// OutageText is the length of an outage. The API reports an unknown one as negative.
-func OutageText(m api.Millis) string {
-	if m < 0 {
-		return "unknown"
-	}
-	return human.Duration(m.D())
 }

@@ -33,7 +33,7 @@ func (v *view) incidentView(in *api.Incident) incidentView {
 		out.Word, out.Period = ui.Word{Text: "ended"}, v.Clock(in.Began)+", lasted "+ui.Span(in.Ended.Sub(in.Began.Time).Round(time.Second))
 	}
 	if in.Affected > 0 {
-		out.Outage = ui.OutageText(in.LongestOutageMs)
+		out.Outage = incident.LongestOutage(in)
 	}
 	for _, text := range in.Actions {
 		out.Remedies = append(out.Remedies, v.Phrases(text))
@@ -137,10 +137,7 @@ func (s *Server) incident(w http.ResponseWriter, r *http.Request) {
 	v.Title, v.Facts = in.Title+" · "+v.Name, in
 	p := incidentPage{incidentView: v.incidentView(in), Folded: v.alarmsOf(in), ShowAll: v.With("rows", "all")}
 	for _, sv := range in.Services {
-		line := incidentLine{IncidentService: sv, Word: clientsWord(sv.Clients), Outage: ui.OutageText(sv.OutageMs)}
-		if !sv.Measured && sv.OutageMs >= 0 {
-			line.Outage = "about " + line.Outage
-		}
+		line := incidentLine{IncidentService: sv, Word: clientsWord(sv.Clients), Outage: incident.Outage(sv)}
 		if v.Sight.Old && in.Active() {
 			line.Word = clientsWord(api.ClientsUnknown)
 		}

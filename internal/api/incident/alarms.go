@@ -109,9 +109,9 @@ func (t *Tracker) Assign(alarms []Alarm, acks []Ack, now time.Time) {
 	}
 }
 
-// mayBeRestart reports whether a member was shut down gracefully, has interrupted no service, and has no alarm of its own yet.
+// mayBeRestart reports whether a member may have been shut down gracefully, has interrupted no service, and has no alarm of its own yet.
 func (r *record) mayBeRestart() bool {
-	return r.ShutDown && len(r.Services) == 0 && !slices.ContainsFunc(r.alarms, func(a Alarm) bool { return a.namesCause() || a.urgent() })
+	return (r.ShutDown || r.otherVersion && !r.Restarted) && len(r.Services) == 0 && !slices.ContainsFunc(r.alarms, func(a Alarm) bool { return a.namesCause() || a.urgent() })
 }
 
 // incidentOf returns nil for an alarm that no known incident explains.

@@ -388,7 +388,7 @@ func (r *reading) news() (h *api.Headline) {
 	}
 	var last *api.LastMove
 	planned := func(m *api.LastMove) bool {
-		return m != nil && !api.IsRollback(m.Reason) && slices.Contains([]string{"switchover", "failback", "drain"}, m.Kind) && r.At.Sub(m.At.Time) < newsFor
+		return m != nil && !m.Rollback && slices.Contains([]string{"switchover", "failback", "drain"}, m.Kind) && r.At.Sub(m.At.Time) < newsFor
 	}
 	for i := range r.Services {
 		if m := r.Services[i].LastMove; planned(m) && m.At.After(newest) {

@@ -2,6 +2,7 @@ package incident
 
 import (
 	"slices"
+	"time"
 
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
@@ -45,4 +46,29 @@ func ExpectedAlarms(s *api.Status) (out []Key) {
 		}
 	}
 	return out
+}
+
+// upgrade is the evidence that a member was restarted to change its version. Older versions do not announce their shutdown.
+type upgrade struct {
+	version   string
+	changed   time.Time // when the version changed, until that has explained a restart
+	restarted time.Time // of a restart that has not been classified yet
+}
+
+func (t *Tracker) observeVersion(m *api.Member, now time.Time) *upgrade {
+	u := t.upgrades[m.NodeID]
+	if u == nil {
+		u = new(upgrade)
+		t.upgrades[m.NodeID] = u
+	}
+	if u.version != "" && u.version != m.Version {
+		u.changed = now
+	}
+	u.version = m.Version
+	return u
+}
+
+func runsOtherVersion(s *api.Status, m *api.Member) bool {
+	self := s.Member(s.Node)
+	return self != nil && self.Version != m.Version
 }

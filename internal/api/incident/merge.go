@@ -110,6 +110,7 @@ func ofItself(in *api.Incident) bool {
 func compareKnowledge(a, b api.Incident) int {
 	return cmp.Or(compareBool(ofItself(&a), ofItself(&b)), cmp.Compare(b.Affected, a.Affected),
 		compareBool(a.Cause == api.CauseService, b.Cause == api.CauseService), compareBool(a.LongestOutageMs < 0, b.LongestOutageMs < 0),
+		compareBool(a.LongestOutageBound == api.LowerBound, b.LongestOutageBound == api.LowerBound), compareBool(a.Lost == "", b.Lost == ""),
 		compareSeverity(a.Severity, b.Severity), slices.Compare(a.RecordedBy, b.RecordedBy))
 }
 

@@ -1,6 +1,7 @@
 package incident
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -39,7 +40,10 @@ func (t *Tracker) Moved(m Move, now time.Time) {
 	if k.handover = nil; m.Shutdown {
 		k.handover = &m
 	}
-	r, since := k.latest, m.Zero
+	r, since, from := k.latest, m.Zero, k.away.name
+	if m.Reason != SiteLost {
+		k.away = otherSite{}
+	}
 	if !r.outageOf(m.Service).isOpen() {
 		if r = t.causeOf(m, now); r == nil {
 			return
@@ -66,8 +70,11 @@ func (t *Tracker) Moved(m Move, now time.Time) {
 	if o.Decision == "" && o.Relapses == 0 && m.Zero.Sub(o.Since) < time.Second { // the decision knows better than a sample
 		o.Began, o.Since = m.Zero, m.Zero
 	}
-	if down := k.downAway; m.Reason == SiteLost && o.Relapses == 0 && o.Since.Sub(down.last) <= sameFault && down.first.Before(o.Since) {
-		o.Began, o.Since, r.DownBefore = down.first, down.first, true
+	if m.Reason == SiteLost && o.Relapses == 0 && from != "" {
+		k.dateTakeover(r, o)
+	}
+	if o.Returned = m.Reason == Planned && !m.Forced && from != "" && !o.Sites; o.Returned {
+		m.Sentence = "it was moved from site " + from + " to " + m.To
 	}
 	o.To, o.Epoch, o.Clients, o.Zero = m.To, m.Epoch, api.ClientsDown, m.Zero
 	if o.Sites = o.Sites || m.Reason == SiteLost; r.Blackout && o.From == "" {
@@ -87,6 +94,27 @@ func (t *Tracker) Moved(m Move, now time.Time) {
 		k.moved, r.LastMove, r.AtStart = r, now, r.AtStart && r.Cause != api.CauseService
 		t.confirm(r, now)
 	}
+}
+
+// Restart is a restart of a failed service on its active node that may have lost data.
+type Restart struct{ Service, Node, Sentence, Lost string }
+
+// Restarted records an incident, however short the outage is.
+func (t *Tracker) Restarted(x Restart, now time.Time) {
+	k := t.service(x.Service)
+	r, since := k.latest, cmp.Or(k.unserved, now)
+	if !r.outageOf(x.Service).isOpen() {
+		r = t.serviceIncident(x.Service, x.Node, since, now)
+	}
+	r.blame(x.Node)
+	r.noteFailure(x.Service, x.Node, since)
+	o := t.affect(r, x.Service, x.Node, since, now)
+	if !o.InPlace && len(r.Services) <= maxNames {
+		r.note(now, period(clip(x.Sentence)))
+	}
+	o.InPlace, o.restartedAt = true, now
+	o.addLoss(Move{Lost: x.Lost})
+	t.confirm(r, now)
 }
 
 // addLoss never lets the result of one move stand for that of another.

@@ -3,6 +3,7 @@ package incident
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
@@ -24,9 +25,10 @@ type Operation struct {
 	ID         uint64 // of its event
 	At         time.Time
 	Text       string
-	Services   []string `json:"-"`          // those that it concerns; none: all of them
+	Services   []string `json:"-"`          // those that it concerns
+	Global     bool     `json:"-"`          // it concerns the whole cluster
 	Disruptive bool     `json:",omitempty"` // it can make a working service fail: a drain that is still in effect, or a change to the service's spec
-	Member     string   `json:",omitempty"` // the node that it drained or undrained
+	Member     string   `json:",omitempty"` // the member that it drained, undrained, added or removed
 	RevertTo   uint64   `json:",omitempty"` // the previous spec version, if returning to it would add or delete no service or volume
 }
 
@@ -35,12 +37,21 @@ func (t *Tracker) Operated(ops []Operation, now time.Time) {
 	t.operations = slices.DeleteFunc(append(t.operations, ops...), func(op Operation) bool { return now.Sub(op.At) > OperationsWithin+startGrace })
 }
 
+func (op *Operation) concerns(r *record) bool {
+	switch {
+	case op.Global, slices.ContainsFunc(op.Services, func(name string) bool { return r.outageOf(name) != nil }):
+		return true
+	case op.Member == "" || r.Cause == api.CauseService:
+		return false
+	}
+	return r.Cause == api.CauseQuorum || slices.Contains(strings.Split(r.Object, "/"), op.Member)
+}
+
 // noteOperations adds the operations that concern an active incident to it.
 func (t *Tracker) noteOperations(r *record) {
-	affected := func(service string) bool { return r.outageOf(service) != nil }
 	for _, op := range t.operations {
 		n := len(r.Operations)
-		if n > 0 && op.ID <= r.Operations[n-1].ID || r.Began.Sub(op.At) > OperationsWithin || len(op.Services) > 0 && !slices.ContainsFunc(op.Services, affected) {
+		if n > 0 && op.ID <= r.Operations[n-1].ID || r.Began.Sub(op.At) > OperationsWithin || !op.concerns(r) {
 			continue
 		}
 		for i := range r.Operations {

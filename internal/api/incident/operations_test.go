@@ -9,7 +9,7 @@ import (
 )
 
 func (w *world) operate(op Operation) {
-	op.ID, op.At = uint64(len(w.operations)+1), w.now
+	op.ID, op.At, op.Services = uint64(len(w.operations)+1), w.now, []string{"s1"}
 	if op.RevertTo != 0 {
 		w.status.Cluster.SpecVersion = op.RevertTo + 1
 	}

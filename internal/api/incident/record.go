@@ -35,8 +35,9 @@ type record struct {
 	byService map[string]*outage
 
 	// As of the latest status.
-	specVersion uint64
-	replaceable bool // member replace would be accepted for Object
+	specVersion  uint64
+	otherVersion bool // the member does not run this node's version, so it may not announce a shutdown
+	replaceable  bool // member replace would be accepted for Object
 }
 
 type lifetime struct {
@@ -50,7 +51,6 @@ type evidence struct {
 	Confirmed   bool `json:",omitempty"` // it is more than a blip, so it is kept and logged
 	AtStart     bool `json:",omitempty"` // it was there from the start of the daemon or the service, which may be all that it is
 	Observed    bool `json:",omitempty"` // the cause was in a status, and not only inferred from a failover
-	DownBefore  bool `json:",omitempty"` // the lost site had reported a service down; that report can lag behind the failure
 	Restarted   bool `json:",omitempty"` // the member's daemon was restarted
 	ShutDown    bool `json:",omitempty"` // the member had announced a graceful shutdown
 	Removed     bool `json:",omitempty"` // the member did not return, but was removed from the cluster
@@ -97,8 +97,12 @@ type outage struct {
 	Sites        bool          `json:",omitempty"` // it has moved between the sites
 	Unknown      bool          `json:",omitempty"`
 	ReportedBy   string        `json:",omitempty"` // the other site, if Until is only when this node learned of the recovery there
+	InPlace      bool          `json:",omitempty"` // a restart in place may have lost data
+	Returned     bool          `json:",omitempty"` // its last move was a planned one from the other site
+	Bound        api.Bound     `json:",omitempty"` // what an unknown start makes of its length
 
-	movedAt time.Time // of its last move
+	movedAt     time.Time // of its last move
+	restartedAt time.Time // of its last restart in place
 }
 
 func (o *outage) isOpen() bool { return o != nil && o.Until.IsZero() }
@@ -138,6 +142,14 @@ func (o *outage) view(now time.Time) api.IncidentService {
 		out.OutageMs, out.Measured = api.Ms(o.Earlier+max(0, cmp.Or(o.Until, now).Sub(o.Since))), o.Measured && !o.Estimated
 		if o.Recorded > 0 && (!out.Measured || o.Unknown || o.Relapses > 0) { // the history takes the length of a single move from its decision too
 			out.OutageMs, out.Measured = api.Ms(o.Recorded), false
+		}
+		switch {
+		case o.ReportedBy == "":
+			out.OutageBound = o.Bound
+		case o.Bound == api.LowerBound: // neither end was observed
+			out.OutageMs = api.NotKnown
+		default:
+			out.OutageBound = api.UpperBound
 		}
 	}
 	return out
@@ -334,7 +346,7 @@ func (r *record) summarize(in *api.Incident) {
 	allKnown := true
 	for i := range in.Services {
 		v := &in.Services[i]
-		if v.To != "" && v.To != v.From {
+		if v.To != "" && v.To != v.From && !r.Services[i].Returned {
 			moved, targets = append(moved, v.Name), addOnce(targets, v.To)
 		}
 		switch v.Clients {
@@ -351,9 +363,16 @@ func (r *record) summarize(in *api.Incident) {
 	}
 	in.Affected, in.Down, in.LongestOutageMs = len(in.Services), len(down)+len(unknown), api.NotKnown
 	if longest != nil && allKnown {
-		in.LongestOutageMs = longest.OutageMs
+		if slices.ContainsFunc(in.Services, func(v api.IncidentService) bool { return v.OutageBound == api.LowerBound }) { // that one may be the longest
+			longest = new(*longest)
+			longest.OutageBound = api.LowerBound
+		}
+		in.LongestOutageMs, in.LongestOutageBound = longest.OutageMs, longest.OutageBound
 	}
 	text := []string{r.Handover, failedOver(moved, targets)}
+	if back := r.names(func(o *outage) bool { return o.Returned }); len(back) > 0 {
+		text = append(text, services(back)+" returned from the other site.")
+	}
 	if r.Cause == api.CauseService && (r.LastMove.IsZero() || r.Reverted != "") && len(moved) > 0 { // all moves were planned
 		text[1] = services(moved) + " moved to " + list(targets, "and") + "."
 	}
@@ -366,10 +385,13 @@ func (r *record) summarize(in *api.Incident) {
 	counted := "."
 	if r.Cause == api.CauseService && !r.Slow && r.Reverted == "" { // clients may have been affected earlier, for example while a check was timing out
 		counted = " after the failure was detected."
-	} else if r.DownBefore {
-		counted = " after " + r.Object + " had reported a failure. The outage may have begun earlier."
 	} else if r.Cause == api.CauseSite && r.Observed && !r.LastMove.IsZero() {
 		counted = ", or less if " + r.Object + " served clients while it was unreachable."
+		if in.LongestOutageBound == api.LowerBound {
+			counted = ", unless " + r.Object + " served clients while it was unreachable. The start of the outage is unknown."
+		} else if in.LongestOutageBound == api.UpperBound {
+			counted = ". Site " + r.Object + " may have served clients while it was unreachable."
+		}
 	}
 	switch {
 	case longest == nil && r.Handover != "":
@@ -396,7 +418,7 @@ func lossOf(all []api.IncidentService) string {
 	var losses, pending []string
 	lostBy := map[string][]string{}
 	for _, v := range all {
-		if lost := LostText(v); v.To != "" {
+		if lost := LostText(v); lost != "" {
 			losses, lostBy[lost] = addOnce(losses, lost), append(lostBy[lost], v.Name)
 		} else if stillDown(v) {
 			pending = append(pending, v.Name)
@@ -419,11 +441,20 @@ func lossOf(all []api.IncidentService) string {
 	return "Data lost: " + period(strings.Join(losses, "; "))
 }
 
-// Outage says for how long a service was down, and marks an estimate as one.
+// LongestOutage is the length that a list of incidents shows.
+func LongestOutage(in *api.Incident) string {
+	return Outage(api.IncidentService{OutageMs: in.LongestOutageMs, OutageBound: in.LongestOutageBound, Measured: true})
+}
+
+// Outage says for how long a service was down, and marks an estimate or a bound as one.
 func Outage(v api.IncidentService) string {
 	switch {
 	case v.OutageMs < 0:
 		return "unknown"
+	case v.OutageBound == api.LowerBound:
+		return "at least " + human.Duration(v.OutageMs.D())
+	case v.OutageBound == api.UpperBound:
+		return "up to " + human.Duration(v.OutageMs.D())
 	case v.Measured:
 		return human.Duration(v.OutageMs.D())
 	case v.OutageMs.D() >= 10*time.Second: // the same number as in the list of incidents
@@ -506,6 +537,9 @@ func (r *record) actions() (out []string) {
 		}
 	default:
 		out = append(out, "Look for the cause in the system log of "+r.Object+".")
+	}
+	if names := r.names(func(o *outage) bool { return o.InPlace }); len(names) > 0 {
+		out = append(out, "Check the data of "+list(names, "and")+". If a program does not save every write, set on_failure { restarts = 0 } so that it fails over instead.")
 	}
 	var codes []string
 	for i := range r.alarms {

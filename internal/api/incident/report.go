@@ -77,7 +77,7 @@ func ClientsText(c api.Clients) string {
 	return string(c)
 }
 
-// LostText says what a service lost. It is empty if the service was not moved or started again.
+// LostText says what a service lost. It is empty if the service was not moved, and no restart put its data at risk.
 func LostText(v api.IncidentService) string {
 	if v.To == "" {
 		return v.Lost

@@ -21,6 +21,7 @@ const (
 	blip        = 5 * time.Second         // a shorter fault without consequences is no incident
 	startGrace  = time.Minute             // members and services may take this long to start
 	downAfter   = 2500 * time.Millisecond // a service that is down for less may be between two nodes
+	statusLag   = time.Second             // a status may show a service as ready for this long after it has failed
 	sameFault   = 10 * time.Second        // services that fail on one node within this time share an incident
 	relapse     = time.Minute             // a service that fails again within this time continues its incident
 	stableAfter = 30 * time.Second        // unless it was served for this long and then fails on another node
@@ -42,6 +43,7 @@ type Tracker struct {
 	hadQuorum  bool
 	reachable  []string // the nodes that are up and run this version, or none without a quorum
 	runs       map[string]uint64
+	upgrades   map[string]*upgrade // by node ID
 	services   map[string]*known
 	readiness  map[string]*outage // by decision, until it reports that the service is ready
 	attached   map[Key]*record
@@ -54,18 +56,19 @@ type Tracker struct {
 type known struct {
 	partners  []string // its nodes, and its other site
 	downSince time.Time
-	unserved  time.Time                       // about when it stopped serving; unlike downSince, this includes restarts in place
-	downAway  struct{ first, last time.Time } // the reports of the other site that it is down there
-	latest    *record                         // the last incident that affected it
-	moved     *record                         // the last incident in which it failed over
-	handover  *Move                           // its last move, if a daemon that was stopping made it and no incident has mentioned it yet
+	unserved  time.Time // about when it stopped serving; unlike downSince, this includes restarts in place
+	lastFine  time.Time // when it was last seen to be served or stopped
+	away      otherSite
+	latest    *record // the last incident that affected it
+	moved     *record // the last incident in which it failed over
+	handover  *Move   // its last move, if a daemon that was stopping made it and no incident has mentioned it yet
 }
 
 // NewTracker returns the tracker of a node. saved is the result of an earlier Save, or nil. If it cannot be read,
 // the tracker is usable but has no history.
 func NewTracker(self string, saved []byte) (*Tracker, error) {
 	t := &Tracker{self: self, runs: map[string]uint64{}, services: map[string]*known{}, readiness: map[string]*outage{}, journal: newJournal()}
-	t.joined = map[string]time.Time{}
+	t.joined, t.upgrades = map[string]time.Time{}, map[string]*upgrade{}
 	var file savedFile
 	if saved != nil {
 		if err := json.Unmarshal(saved, &file); err != nil {
@@ -199,7 +202,7 @@ func (t *Tracker) rewind(by time.Duration) {
 		}
 	}
 	for _, k := range t.services {
-		shift(&k.downSince, &k.unserved, &k.downAway.first, &k.downAway.last)
+		shift(&k.downSince, &k.unserved, &k.lastFine, &k.away.first, &k.away.last, &k.away.downSince)
 	}
 	shift(&t.observed)
 	t.changed = true
@@ -244,7 +247,7 @@ func (t *Tracker) observeCauses(s *api.Status) {
 		}
 		if isUnreachable(m) && m.Version != "" { // without a version, it has never started
 			if r := see(memberCause(m), m.Name, now.Add(-max(0, m.HeardMs.D())), m.HeardMs < 0); r != nil {
-				r.ShutDown = m.ShutDown
+				r.ShutDown, r.otherVersion = m.ShutDown, runsOtherVersion(s, m)
 			}
 		}
 	}
@@ -282,21 +285,28 @@ func (t *Tracker) observeRestarts(s *api.Status, runs map[string]uint64) {
 	for i := range s.Members {
 		m := &s.Members[i]
 		before, run := t.runs[m.NodeID], runs[m.Name]
+		u := t.observeVersion(m, now)
 		if run == 0 || run == before {
 			continue
 		}
 		if m.Role == "node" {
 			t.NoteRun(m.NodeID, run)
 		}
+		graceful, upgraded := m.StoppedRun >= before, now.Sub(u.changed).Abs() < blip
+		u.restarted = cmp.Or(u.restarted, t.observed, now)
+		if !graceful && !upgraded && runsOtherVersion(s, m) && now.Sub(u.restarted).Abs() < blip { // the log has its version only once it is admitted
+			continue
+		}
+		began := u.restarted
+		*u = upgrade{version: m.Version}
 		if t.runs[m.NodeID] = run; before == 0 {
 			continue
 		}
 		r := t.recent(memberCause(m), m.Name, now, sameFault)
-		graceful := m.StoppedRun >= before
 		if r != nil && !r.active() && r.ShutDown != graceful { // that was another restart
 			r = nil
 		}
-		if r == nil && (graceful || inMaintenance(s, m)) {
+		if r == nil && (graceful || upgraded || inMaintenance(s, m)) || upgraded && !r.Confirmed {
 			continue
 		}
 		if q := t.recent(api.CauseQuorum, t.self, now, sameFault); r == nil && q != nil {
@@ -304,7 +314,7 @@ func (t *Tracker) observeRestarts(s *api.Status, runs map[string]uint64) {
 			continue
 		}
 		if r == nil {
-			r = t.open(memberCause(m), m.Name, m.Name, cmp.Or(t.observed, now), now)
+			r = t.open(memberCause(m), m.Name, m.Name, began, now)
 			r.Cleared = now
 		}
 		r.Restarted, t.changed = true, true
@@ -338,13 +348,9 @@ func (t *Tracker) observeServices(s *api.Status) {
 			k.unserved = now.Add(-min(now.Sub(t.observed), downAfter) / 2) // between this sample and the previous one
 		}
 		if fine {
-			k.downAway.last = time.Time{}
-		} else if v.State == api.StateAway && clients == api.ClientsDown {
-			if now.Sub(k.downAway.last) > sameFault {
-				k.downAway.first = k.unserved
-			}
-			k.downAway.last = now
+			k.lastFine = now
 		}
+		k.observeOtherSite(v, clients, now)
 		if o != nil && !o.isOpen() && now.Sub(o.Until) < blip { // without checks, even a program that exits at once is ready for a moment
 			brief := clients != api.ClientsServed
 			o.Brief, t.changed = brief, t.changed || brief != o.Brief
@@ -354,6 +360,7 @@ func (t *Tracker) observeServices(s *api.Status) {
 		}
 		switch {
 		case o != nil && v.State != api.StateAway && (v.Epoch < o.Epoch || now.Before(o.Until)): // a later move is known already
+		case o.isOpen() && now.Sub(o.restartedAt).Abs() < statusLag:
 		case o.isOpen() && fine:
 			t.recover(k.latest, o, v, clients, now)
 		case o.isOpen():
@@ -404,7 +411,7 @@ func (t *Tracker) attribute(s *api.Status, v *api.Service, k *known, clients api
 		if r = t.persisting(api.CauseQuorum, t.self); r != nil && r.AtStart && now.Sub(r.Opened) < downAfter { // the daemon may still be connecting
 			return
 		}
-	case isUnreachable(s.Member(node)):
+	case isUnreachable(s.Member(node)) && k.away.name == "": // otherwise it is arriving, and did not depend on its previous node here
 		r = t.persisting(api.CauseNode, node)
 	case mayServeRemotely(v):
 		r = t.persisting(api.CauseSite, v.Remote.Site)
@@ -429,6 +436,9 @@ func (t *Tracker) attribute(s *api.Status, v *api.Service, k *known, clients api
 		return
 	}
 	o := t.affect(r, v.Name, node, since, now)
+	if r.AtStart && r.Cause != api.CauseService && k.lastFine.IsZero() && clients == api.ClientsDown { // it was down when this daemon started
+		o.Bound = api.LowerBound
+	}
 	o.Epoch, o.Clients, o.Note = v.Epoch, clients, cmp.Or(clip(v.Note), o.Note)
 }
 

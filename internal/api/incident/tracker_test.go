@@ -265,7 +265,7 @@ func TestALostSiteKeepsTheLossOfItsFailover(t *testing.T) {
 	v.LastMove = &api.LastMove{}
 	w.move(v, Planned, "b", time.Second)
 	w.pass(2 * time.Second)
-	equal(t, "after the failover", w.only().Summary+" "+w.only().Lost, "s1 failed over to b. s1 was down for about 11 s, or less if paris served clients while it was unreachable. Data lost: at most the last 2s of writes at paris.")
+	equal(t, "after the failover", w.only().Summary+" "+w.only().Lost, "s1 failed over to b. s1 was down for up to 11 s. Site paris may have served clients while it was unreachable. Data lost: at most the last 2s of writes at paris.")
 }
 
 func TestTheOutageOfALostSiteIncludesTheTimeThatItReportedTheServiceDown(t *testing.T) {
@@ -289,12 +289,13 @@ func TestTheOutageOfALostSiteIncludesTheTimeThatItReportedTheServiceDown(t *test
 		if got := w.only().LongestOutageMs.D(); (got - want).Abs() > time.Second {
 			t.Errorf("last reported as %q: the outage is %v, want %v", last.OwnerState, got, want)
 		}
-		equal(t, "the length is stated as an upper bound", strings.Contains(w.only().Summary, "or less"), last != &down)
+		equal(t, "the length is stated as an upper bound", strings.HasPrefix(LongestOutage(w.only()), "up to"), last == &served)
+		equal(t, "the length is stated as a lower bound", strings.HasPrefix(LongestOutage(w.only()), "at least"), last != &served)
 	}
 }
 
 func TestAFailbackDoesNotHideTheLossOfASiteFailover(t *testing.T) {
-	for _, there := range []string{api.StateActive, api.StateFailed} {
+	for there, later := range map[string]string{api.StateActive: ".", api.StateFailed: "; later, no acknowledged writes."} {
 		w := newWorld(t, "b", 1)
 		v := &w.status.Services[0]
 		w.lose("a")
@@ -305,7 +306,9 @@ func TestAFailbackDoesNotHideTheLossOfASiteFailover(t *testing.T) {
 		w.pass(2 * time.Second)
 		w.move(v, Planned, "b", time.Second)
 		w.pass(2 * time.Second)
-		equal(t, there+" at lyon", w.only().Lost, "Data lost: unknown here, because site lyon took over (see hanode explain s1 there); later, no acknowledged writes.")
+		equal(t, there+" at lyon", w.only().Lost, "Data lost: unknown here, because site lyon took over (see hanode explain s1 there)"+later)
+		equal(t, "the failback is called a failover", strings.Contains(w.only().Summary, "failed over"), false)
+		equal(t, "the outage ends with a report", w.only().LongestOutageBound == api.UpperBound, there == api.StateActive)
 	}
 }
 

@@ -88,7 +88,7 @@ func (r *roster) byName(name string) *hosted {
 func (n *Node) world() service.World {
 	return service.World{Node: n.dir.Identity.Name, Log: n.log, Now: n.m.Now, Turn: n.m.NextBeat, Step: n.m.Step, StepNow: n.m.StepNow, OnLoop: func(f func()) { _ = n.m.On(func(*decide.Core) { f() }) },
 		Record: n.record, MoveOf: n.moved, ArrivedAt: n.arrivedAt, IsStopped: n.isStopped, Gate: n.gate, Addresses: n.vips, Sever: conns.Destroy, TellClients: n.tellClients, Look: n.guardLook, Env: n.environmentOf, Output: n.output,
-		Raise: n.raise, Clear: n.clear, Residue: n.ledger, Event: n.recordEvent, Barred: n.barred}
+		Raise: n.raise, Clear: n.clear, Residue: n.ledger, Event: n.recordEvent, Restarting: n.noteRestart, Barred: n.barred}
 }
 
 // data is what the copies on this node need of it.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/failover/decide"
@@ -20,8 +21,38 @@ func (n *Node) openIncidents() *status.Incidents {
 		State: func() *state.State { return n.m.Snapshot().State() }, History: func() incident.History { return n.operator.History }})
 }
 
+// eventRestartedInPlace tells the other nodes of a restart that may have lost data.
+const eventRestartedInPlace = "restarted-in-place"
+
+// noteRestart records an incident if the restart of a failed service on this node may lose data. It does not wait for
+// its own event, because events are rate-limited and need a quorum.
+func (n *Node) noteRestart(spec *cluster.ServiceSpec, why string) {
+	if loss, atRisk := claim.RestartLoss(spec); atRisk {
+		self := n.dir.Identity.Name
+		text := spec.Name + " was restarted in place on " + self + ", which may lose data: " + why
+		n.incidents.Restarted(incident.Restart{Service: spec.Name, Node: self, Sentence: text, Lost: loss.String()})
+		n.recordEvent(state.Event{Kind: eventRestartedInPlace, Object: spec.Name, Severity: "warn", Text: text})
+	}
+}
+
+// noteRestartElsewhere takes the event of noteRestart. It runs on the loop.
+func (n *Node) noteRestartElsewhere(e *state.Event) {
+	st := n.m.StateNow()
+	s := st.ServiceByName(e.Object)
+	if s == nil || s.Lock.Holder.Node == 0 {
+		return
+	}
+	if node := st.MemberName(s.Lock.Holder.Node); node != n.dir.Identity.Name {
+		loss, _ := claim.RestartLoss(st.Compiled().Service(s.Name))
+		n.incidents.Restarted(incident.Restart{Service: s.Name, Node: node, Sentence: e.Text, Lost: loss.String()})
+	}
+}
+
 // noteDecision passes the moves of services to the incidents, and then the time until each was ready. It runs on the loop.
 func (n *Node) noteDecision(cmd *state.Command, o state.Outcome) {
+	if e := cmd.Event; e != nil && e.Kind == eventRestartedInPlace {
+		n.noteRestartElsewhere(e)
+	}
 	n.noteServiceDecision(cmd, cmd.Decision, o)
 	if cmd.Ticket == nil {
 		return

@@ -231,8 +231,9 @@ func countsFrom(d *state.Decision) string {
 func (b *Reporter) decision(s *state.State, d *state.Decision) *api.Decision {
 	out := &api.Decision{ID: api.DecisionID(d.ID), At: api.Stamp(d.At), Service: d.Service, Kind: d.Kind, From: d.From, To: d.To, EpochFrom: uint64(d.EpochFrom), EpochTo: uint64(d.EpochTo),
 		OrderedBy: d.OrderedBy, Reason: d.Reason, Sentence: SentenceOf(d), Lost: d.Lost, Log: d.Index, LeaseMs: api.Ms(d.Lease())}
-	if spec := s.Compiled(); spec != nil {
-		out.Lost = claim.RecordedLoss(d.Lost, spec.Service(d.Service))
+	out.Rollback = isRollback(d)
+	if d.Lost != "" {
+		out.Lost = claim.RecordedLoss(d.Lost, b.specs.at(s, d.At).Service(d.Service))
 	}
 	if ms, err := strconv.ParseInt(d.Values["possible_loss_ms"], 10, 64); err == nil {
 		out.PossibleLossMs = api.MillisOr(ms)
@@ -303,8 +304,12 @@ func tellAside(s *state.State, d *api.Decision, st *api.Status) {
 
 // SentenceOf describes a decision. The log records a rollback as an ordinary switchover.
 func SentenceOf(d *state.Decision) string {
-	if move := api.RevertedMove(d.Kind, d.Reason); move != "" && d.EpochTo != d.EpochFrom {
-		return fmt.Sprintf("%s took over from %s because the %s failed and was rolled back", d.To, d.From, move)
+	if isRollback(d) {
+		return fmt.Sprintf("%s took over from %s because the %s failed and was rolled back", d.To, d.From, api.RevertedMove(d.Kind, d.Reason))
 	}
 	return d.Sentence
+}
+
+func isRollback(d *state.Decision) bool {
+	return api.RevertedMove(d.Kind, d.Reason) != "" && d.EpochTo != d.EpochFrom
 }

@@ -14,6 +14,7 @@ import (
 
 // operationsAfter returns the recent actions of operators among the events that follow the given one.
 func operationsAfter(log *state.State, event uint64, now time.Time) (out []incident.Operation) {
+	var specs pastSpecs
 	for _, e := range log.Events {
 		op := incident.Operation{ID: e.ID, At: time.UnixMilli(e.At), Text: e.Text}
 		if e.ID <= event || now.Sub(op.At) > incident.OperationsWithin {
@@ -24,9 +25,10 @@ func operationsAfter(log *state.State, event uint64, now time.Time) (out []incid
 			describeSpecChange(&op, log, e.Object)
 		case e.Kind == "site-lost": // the takeover itself was earlier
 			op.Services, op.Text = []string{e.Object}, "This site learned that "+e.Text
-		case e.Kind == "drained" || e.Kind == "undrained":
-			op.Member, op.Disruptive = e.Object, e.Kind == "drained"
-		case slices.Contains([]string{"member-added", "member-removed", "recovered"}, e.Kind):
+		case slices.Contains([]string{"drained", "undrained", "member-added", "member-removed"}, e.Kind):
+			op.Member, op.Disruptive, op.Services = e.Object, e.Kind == "drained", servicesOn(specs.at(log, e.At), e.Object)
+		case e.Kind == "recovered":
+			op.Global = true
 		case slices.Contains([]string{"move-requested", "rewind-requested", "avoid", "check-pause", "check-resume", "site-leaving", "site-taken"}, e.Kind),
 			family == "service" && e.Kind != "service-hold", family == "volume":
 			op.Services = []string{e.Object}
@@ -38,22 +40,34 @@ func operationsAfter(log *state.State, event uint64, now time.Time) (out []incid
 	return out
 }
 
+// servicesOn lists the services that may run on a node.
+func servicesOn(spec *cluster.Spec, node string) (names []string) {
+	for i := range spec.Services {
+		if s := &spec.Services[i]; len(s.Nodes) == 0 || slices.Contains(s.Nodes, node) {
+			names = append(names, s.Name)
+		}
+	}
+	return names
+}
+
 // describeSpecChange finds the services that a spec version changed, or else those that it added.
 func describeSpecChange(op *incident.Operation, log *state.State, version string) {
 	versions := append(slices.Clone(log.Specs), log.Spec)
 	i := slices.IndexFunc(versions, func(v state.SpecVersion) bool { return fmt.Sprint(v.N) == version })
-	if i < 1 {
-		return
-	}
-	before, err := cluster.DecodeSpec(versions[i-1].Compiled)
-	if err != nil {
+	if i < 0 {
 		return
 	}
 	after, err := cluster.DecodeSpec(versions[i].Compiled)
 	if err != nil {
 		return
 	}
-	revertible := len(before.Services) == len(after.Services)
+	before := new(cluster.Spec)
+	if i > 0 {
+		if before, err = cluster.DecodeSpec(versions[i-1].Compiled); err != nil {
+			return
+		}
+	}
+	revertible := i > 0 && len(before.Services) == len(after.Services)
 	var added []string
 	for j := range after.Services {
 		is := &after.Services[j]
@@ -68,6 +82,8 @@ func describeSpecChange(op *incident.Operation, log *state.State, version string
 	if !op.Disruptive {
 		op.Services = added
 	}
+	before.Services, after.Services = nil, nil
+	op.Global = i > 0 && len(op.Services) == 0 && !reflect.DeepEqual(before, after)
 	op.Text = versions[i].Who + " applied spec version " + version
 	if revertible {
 		op.RevertTo = versions[i-1].N

@@ -75,6 +75,12 @@ func (in *Incidents) Moved(m incident.Move) {
 	in.enqueue(func(t *incident.Tracker) { t.Moved(m, now) })
 }
 
+// Restarted queues a restart in place. It may be called on the loop.
+func (in *Incidents) Restarted(r incident.Restart) {
+	now := time.Now()
+	in.enqueue(func(t *incident.Tracker) { t.Restarted(r, now) })
+}
+
 // Joined queues the admission of a member, unless the log is replaying it. It may be called on the loop.
 func (in *Incidents) Joined(st *state.State, cmd *state.Command) {
 	m := st.MemberByID(cmd.Join.ID)

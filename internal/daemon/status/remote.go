@@ -9,6 +9,7 @@ import (
 
 	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/api/incident"
 	"github.com/hanode/hanode/internal/daemon/peers"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/internal/daemon/survey"
@@ -99,6 +100,9 @@ func (e *bothSites) judgeHolder(v *api.Service) {
 	there := e.serving()
 	if !e.silent && e.heldThere && !there.Inconclusive() {
 		v.OwnerState = there.State
+		if there.DownMs > 0 {
+			v.UnservedSince, v.UnservedExact = api.At(time.Now().Add(-e.age-there.DownMs.D())), there.DownExact
+		}
 	}
 	switch {
 	case e.silent:
@@ -252,6 +256,9 @@ func (b *Reporter) ServingHere() map[string]*api.Serving {
 		}
 		out := &api.Serving{Node: b.Self, Quorum: quorum, State: v.State, Protection: v.Protection, Reasons: v.ProtectionReasons, Note: v.Note}
 		all[s.Name] = out
+		if b.IncidentLog != nil && (v.State != api.StateActive || v.Protection == api.Down) {
+			b.IncidentLog.With(func(t *incident.Tracker) { out.DownMs, out.DownExact = t.DownFor(s.Name, time.Now()) })
+		}
 		if running := b.Local.Service(s.Name); running != nil && v.Active == b.Self {
 			r := running.Report(b.Self)
 			out.Listens, out.ListensUDP = r.Listens, r.ListensUDP

@@ -19,6 +19,7 @@ type Reporter struct {
 	Deps
 	surveys surveyCache
 	polls   poller
+	specs   pastSpecs
 }
 
 // Status returns the state of the cluster. A local status asks no other node.

@@ -252,6 +252,6 @@ func later(out *api.Service, s *state.Service, now int64) {
 // addLastMove adds the latest move of a service that has one active node. d may be nil.
 func addLastMove(out *api.Service, d *state.Decision) {
 	if d != nil && out.Run != "everywhere" {
-		out.LastMove = &api.LastMove{Decision: api.DecisionID(d.ID), Kind: d.Kind, From: d.From, To: d.To, At: api.Stamp(d.At), OutageMs: api.MillisOr(d.OutageMs), ReadyMs: api.MillisOr(d.ReadyMs), ReadyBy: out.Name, Reason: SentenceOf(d)}
+		out.LastMove = &api.LastMove{Decision: api.DecisionID(d.ID), Kind: d.Kind, From: d.From, To: d.To, At: api.Stamp(d.At), OutageMs: api.MillisOr(d.OutageMs), ReadyMs: api.MillisOr(d.ReadyMs), ReadyBy: out.Name, Reason: SentenceOf(d), Rollback: isRollback(d)}
 	}
 }

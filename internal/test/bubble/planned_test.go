@@ -80,7 +80,7 @@ func TestARollbackIsAnIncidentWithTheWholeOutage(t *testing.T) {
 		failWhen(w, "page", func(c bubble.Call) bool { return c.Node == "b" })
 		_, err := bubble.Try(a, api.OpDrain, api.MemberRequest{Name: "a"})
 		wantFailure(w, err, "was rolled back")
-		mentions(w, a.Service("db").LastMove, "the drain of a failed and was rolled back", "!request")
+		mentions(w, a.Service("db").LastMove, "the drain of a failed and was rolled back", "Rollback:true", "!request")
 		time.Sleep(3 * time.Second)
 		all := bubble.Do(a, api.OpIncidents, api.IncidentQuery{})
 		mentions(w, all, "Title:The drain of a failed on b and was rolled back.", "!failed over", "!failback")

@@ -251,6 +251,11 @@ func (b *Handlers) bothSitesFor(ctx context.Context, claimant ticket.RunID) *api
 // addAge adds the duration of the survey to every age, so that none is understated when it is shown.
 func addAge(s survey.Views, took time.Duration) {
 	for _, view := range s {
+		for i := range view.Services {
+			if v := view.Services[i].Serving; v != nil && v.DownMs > 0 {
+				v.DownMs += api.Ms(took)
+			}
+		}
 		for i := range view.Copies {
 			if k := &view.Copies[i]; k.AgeMs >= 0 && !k.NoVolumes {
 				k.AgeMs += api.Ms(took)
