@@ -502,6 +502,7 @@ func (c *Core) dataFacts(v *service, out *plan.Service) {
 		return
 	}
 	out.AllReport = c.recordsRemounts()
+	out.RunsAsync = v.data.own.Async && v.holder.Phase == lease.Serving
 	for n, r := range v.data.replicas {
 		if n != c.self && v.holder.Phase == lease.Serving {
 			if out.Lag == nil {

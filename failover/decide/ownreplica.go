@@ -17,6 +17,7 @@ type OwnReplica struct {
 	Service cluster.ServiceNo
 	Seq     uint64 // orders the reports, which come from several goroutines
 	State   cluster.ReplicaState
+	Async   bool // the volume server was started with all volumes in mode async, whatever the spec says now
 
 	// Before is what the log said before the volume server was asked for State; nil: it was not asked.
 	// Only this order shows that a replica was in sync and remounted at the same time.

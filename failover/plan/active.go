@@ -132,9 +132,12 @@ func (v *View) Switchover(s *Service, to string) (*Member, *Refusal) {
 	case self != nil && to == self.Name:
 		return no(to+" is already the active node", "no action is needed; see hanode status")
 	}
-	if NeverInSync(s.Spec) && s.Lock.InSync.Without(v.Self) == 0 {
-		return no("its volumes are in mode async, so no standby is ever in sync",
-			fmt.Sprintf(`apply mode = "sync-on-fsync", run hanode service stop %[1]s and hanode service start %[1]s, and try again when the service is protected`, s.Name))
+	if (s.RunsAsync || NeverInSync(s.Spec)) && s.Lock.InSync.Without(v.Self) == 0 {
+		restart := fmt.Sprintf("run hanode service stop %[1]s and hanode service start %[1]s, and try again when the service is protected", s.Name)
+		if NeverInSync(s.Spec) {
+			return no("its volumes are in mode async, so no standby is ever in sync", `apply mode = "sync-on-fsync", `+restart)
+		}
+		return no("its volumes are still in mode async, so no standby is in sync until the new mode takes effect", restart)
 	}
 	if m := v.StaleSuccessor(s); m != nil && !s.Approved {
 		return no(m.Name+" is not ready as a standby, so its data may be outdated", "to promote "+m.Name+" anyway, run hanode failover "+s.Name)
@@ -179,8 +182,10 @@ func (v *View) canLeave(service, to string) bool {
 // refuseAll joins the refusals of all standbys.
 func (v *View) refuseAll(s *Service) *Refusal {
 	var reasons, steps []string
+	notInSync := false
 	for _, name := range s.Spec.Nodes {
 		if r := v.refuseTarget(s, name); r != nil && name != v.name(v.Self) {
+			notInSync = notInSync || r.NotInSync
 			if reasons = append(reasons, r.Why); !slices.Contains(steps, r.Do) {
 				steps = append(steps, r.Do)
 			}
@@ -190,7 +195,7 @@ func (v *View) refuseAll(s *Service) *Refusal {
 		reasons, steps = []string{"the service has only one node"}, []string{"add a node to the service with hanode spec edit"}
 	}
 	why := strings.Join(reasons, "; ")
-	return &Refusal{Why: "no other node can take over now: " + why, Standbys: why, Do: strings.Join(steps, "; or "), Soon: v.justStarted(s, "")}
+	return &Refusal{Why: "no other node can take over now: " + why, Standbys: why, Do: strings.Join(steps, "; or "), Soon: v.justStarted(s, ""), NotInSync: notInSync}
 }
 
 // refuseTarget returns why a planned move to a node is not possible now, or nil. The caller sets What.

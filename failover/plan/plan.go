@@ -80,6 +80,7 @@ type Service struct {
 	AwaitTarget bool // Target cannot take over now, but the leader is still waiting for it
 
 	Lag       map[cluster.MemberNo]int64 // bytes that each other copy of the data lacks, on the active
+	RunsAsync bool                       // all volumes were asynchronous when this tenure began; known only on the active node
 	PowerLost bool                       // every copy that was in sync was rebooted: the one that has found most durable goes on
 	Durable   []lock.Durable             // what they have found
 	AllReport bool                       // every node reports on every service, which older versions may not do

@@ -94,3 +94,14 @@ func (RealClock) Sleep(ctx context.Context, d time.Duration) error {
 		return ctx.Err()
 	}
 }
+
+// PreferRefusal returns the refusal of a dry run on the active node, or own if that gives none within a second.
+// Only the active node knows whether a standby can get in sync, because a change of the mode may be pending.
+func PreferRefusal(ctx context.Context, own error, dryRun func(context.Context) (*api.Outcome, error)) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if _, err := dryRun(ctx); err != nil && api.AsError(err).Code == api.CodeRefused {
+		return err
+	}
+	return own
+}

@@ -10,7 +10,7 @@ func (v *Copy) Coming() string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	r, coming := comingCopy(st.Replicas, v.facts.InSync)
-	if !coming || why != "" || st.Role != "active" {
+	if !coming || why != "" || st.Role != "active" || v.runsAsync() {
 		return ""
 	}
 	return v.name(r.Member) + ": " + behindText(r)

@@ -12,7 +12,7 @@ var reportSeq atomic.Uint64
 
 // ownReplica returns the report for the core, which the caller sends after it has released mu. For before, see decide.OwnReplica.
 func (v *Copy) ownReplica(before *cluster.Facts) decide.OwnReplica {
-	r := decide.OwnReplica{Service: v.No, Seq: reportSeq.Add(1), Before: before}
+	r := decide.OwnReplica{Service: v.No, Seq: reportSeq.Add(1), Before: before, Async: v.runsAsync()}
 	switch {
 	case v.server == nil && !v.since.IsZero():
 		r.State = cluster.ReplicaFailed
@@ -25,6 +25,9 @@ func (v *Copy) ownReplica(before *cluster.Facts) decide.OwnReplica {
 	}
 	return r
 }
+
+// runsAsync reports whether the volume server was started with modes in which no standby gets in sync. The caller holds mu.
+func (v *Copy) runsAsync() bool { return v.terms != nil && !canBeInSync(v.terms.Volumes) }
 
 // reportReplica notifies the core that a volume server has started, has failed to start, is being promoted or is exiting.
 func (v *Copy) reportReplica() {

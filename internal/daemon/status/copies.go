@@ -170,6 +170,9 @@ func CopyOf(d *Data, st *server.Status, name string) api.Copy {
 		return c
 	}
 	c.Async = plan.NeverInSync(&d.Spec)
+	if st.Role == "active" && len(st.Volumes) > 0 { // a change of the mode may be pending
+		c.Async = !slices.ContainsFunc(st.Volumes, func(v server.Volume) bool { return v.Mode != "async" })
+	}
 	if name == d.Self {
 		c.Why = st.Failed
 	}

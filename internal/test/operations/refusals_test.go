@@ -91,3 +91,24 @@ func TestARefusedSiteRemovalOffersAClaim(t *testing.T) {
 		expect(e, e.a, api.OpSiteRemove, remove, refused("hanode site claim db --plan")...)
 	})
 }
+
+func TestAPendingChangeFromAsyncAsksForAStopAndStart(t *testing.T) {
+	scenario(t, steps{paris}, func(e *env) {
+		for _, volume := range []string{withAsyncVolume, withVolume} {
+			e.a.Apply(e.Spec(header + block("db", "a b", volume)))
+			time.Sleep(walkSettle)
+		}
+		restart := append(refused("still in mode async", "hanode service stop db"), "!error.text~wait until", "!error.text~apply mode")
+		for _, m := range []*bubble.Machine{e.a, e.b} {
+			expect(e, m, api.OpSwitchover, api.MoveRequest{Order: dryRun, Service: "db"}, restart...)
+			expect(e, m, api.OpFailover, api.MoveRequest{Service: "db"}, restart...)
+			expect(e, m, api.OpDrain, api.MemberRequest{Name: "a"}, restart...)
+			expect(e, m, api.OpStatus, api.StatusQuery{}, "headline.title~asynchronous")
+		}
+		for _, action := range []string{api.ActionStop, api.ActionStart} {
+			bubble.Do(e.a, api.OpService, api.ServiceRequest{Action: action, Service: "db"})
+		}
+		settled(e)
+		bubble.Do(e.a, api.OpSwitchover, api.MoveRequest{Service: "db"})
+	})
+}

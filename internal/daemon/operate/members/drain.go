@@ -38,8 +38,7 @@ func (b *Handlers) Drain(ctx context.Context, r api.MemberRequest, p api.Progres
 	}
 	stuck := stuck(leaving)
 	if len(stuck) > 0 && !r.AllowDown {
-		return nil, refuseStuck("drain of "+r.Name, leaving).
-			Offer("to stop "+commit.ServiceList(stuck)+" instead,", api.OpDrain.Command(api.MemberRequest{Name: r.Name, AllowDown: true}))
+		return nil, b.refuseDrain(ctx, r, leaving)
 	}
 	planned := movesOf(r.Name, leaving)
 	warnings, err := b.Verifier.VerifyMoves(ctx, r.Order, "drain of "+r.Name, p, planned...)
@@ -116,6 +115,23 @@ func (b *Handlers) Drain(ctx context.Context, r api.MemberRequest, p api.Progres
 	}
 	out.Text = moves.WithNotes(out.Text, notes...)
 	return out, cmp.Or(canceled, commit.NotYet(err, out.Decision))
+}
+
+// refuseDrain refuses a drain that would stop services.
+func (b *Handlers) refuseDrain(ctx context.Context, r api.MemberRequest, leaving []leaver) error {
+	own := refuseStuck("drain of "+r.Name, leaving).
+		Offer("to stop "+commit.ServiceList(stuck(leaving))+" instead,", api.OpDrain.Command(api.MemberRequest{Name: r.Name, AllowDown: true}))
+	now := b.Cluster.Snapshot()
+	m := now.State().MemberByName(r.Name)
+	if m == nil || r.Name == b.Self || !now.Alive(m.No) || !slices.ContainsFunc(leaving, func(l leaver) bool { return l.refusal != nil && l.refusal.NotInSync }) {
+		return own
+	}
+	return commit.PreferRefusal(ctx, own, func(ctx context.Context) (*api.Outcome, error) {
+		c := b.Peers.Forward(m)
+		defer c.Close()
+		r.Plan = true
+		return api.OpDrain.Call(ctx, c, r, nil)
+	})
 }
 
 // quorumWarning applies if the maintenance that usually follows a drain would leave no quorum.

@@ -88,6 +88,8 @@ func (b *Handlers) moveOnce(ctx context.Context, kind string, r api.MoveRequest,
 		})
 	case m.Heard && !m.Here && (!r.Plan || m.partitioned) && r.Via == "":
 		return b.passOn(ctx, m.Holder, kind, r, p)
+	case m.refusal != nil && m.refusal.NotInSync && !m.refusal.Soon && r.Plan && m.Heard && !m.Here && r.Via == "":
+		return nil, commit.PreferRefusal(ctx, m.refusal, func(ctx context.Context) (*api.Outcome, error) { return b.passOn(ctx, m.Holder, kind, r, p) })
 	case m.refusal != nil:
 		return nil, m.refusal
 	case m.Holder == nil || m.to == nil:
