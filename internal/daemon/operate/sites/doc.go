@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/hanode/hanode/internal/daemon/moves"
+	"github.com/hanode/hanode/internal/daemon/operate/specs"
 )
 
 // Handlers has one method for each operation.
@@ -15,6 +16,7 @@ type Handlers struct {
 	mover  *moves.SiteMover
 	links  linkWatch
 	setups setupCache
+	blocks specs.BlockCache
 	asked  sync.Map // *askedMove by its id: the moves that another site has requested
 }
 

@@ -14,7 +14,6 @@ import (
 	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/moves"
 	"github.com/hanode/hanode/internal/daemon/operate/services"
-	"github.com/hanode/hanode/internal/daemon/operate/specs"
 	"github.com/hanode/hanode/internal/daemon/peers"
 	"github.com/hanode/hanode/internal/daemon/site"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
@@ -142,7 +141,7 @@ func (b *Handlers) expect(ctx context.Context, from site.Caller, k site.Block) (
 	}
 	ctx, cancel := context.WithTimeout(ctx, commit.PassesWithin)
 	defer cancel()
-	if !b.News.Wait(ctx, func() bool { return specs.BlockOf(b.specText(), k.Service) == k.Text }) {
+	if !b.News.Wait(ctx, func() bool { return b.blocks.BlockOf(b.specText(), k.Service) == k.Text }) {
 		return nil, &site.Refused{Why: b.Sites.Own() + " has not received the latest spec of the service", Do: "run hanode alarm list on " + b.Self}
 	}
 	return nil, nil
@@ -179,7 +178,7 @@ func (m *siteMove) run(ctx context.Context) (*api.Outcome, error) {
 
 // expectBlock makes sure that the heir has the current block of the service, and returns how long the call took.
 func (m *siteMove) expectBlock(ctx context.Context, s *snapshot.Shared, heir string) (time.Duration, error) {
-	block, asked := specs.BlockOf(m.specText(), s.Name), time.Now()
+	block, asked := m.blocks.BlockOf(m.specText(), s.Name), time.Now()
 	if err := m.Sites.Call(ctx, s.Peer, heir, callExpect, site.Block{Service: s.Name, Text: block}, nil); err != nil {
 		return 0, moves.SiteRefusal(m.what(), err)
 	}

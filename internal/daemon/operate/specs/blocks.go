@@ -9,18 +9,17 @@ import (
 // cachedSpecs exceeds the number of spec versions that a cluster keeps.
 const cachedSpecs = 32
 
-// parsedBlocks caches spec.Blocks by the text of the spec. Callers ask for one service at a time, and
+// BlockCache caches spec.Blocks by the text of the spec. Callers ask for one service at a time, and
 // parsing a large spec for each of them would take longer than the other site waits.
-var parsedBlocks struct {
-	sync.Mutex
+type BlockCache struct {
+	mu     sync.Mutex
 	bySpec map[string]map[string]string
 }
 
 // BlockOf returns the block of a service in the text of a spec, or "" if there is none.
-func BlockOf(text, service string) string {
-	c := &parsedBlocks
-	c.Lock()
-	defer c.Unlock()
+func (c *BlockCache) BlockOf(text, service string) string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	blocks := c.bySpec[text]
 	if blocks == nil {
 		if c.bySpec == nil || len(c.bySpec) == cachedSpecs {

@@ -3,4 +3,8 @@
 package specs
 
 // Handlers has one method for each operation.
-type Handlers struct{ Deps }
+type Handlers struct {
+	Deps
+
+	blocks BlockCache
+}

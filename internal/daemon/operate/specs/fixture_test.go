@@ -71,7 +71,7 @@ func (n neighbors) Links() []link.LinkState {
 
 func handlers(e *Env) *Handlers {
 	n := neighbors{e}
-	return &Handlers{Deps{Self: "a", Log: e.Log(), Cluster: e, News: e, Commits: e.Commits, Peers: e.Peers, Replicas: e.Replicas,
+	return &Handlers{Deps: Deps{Self: "a", Log: e.Log(), Cluster: e, News: e, Commits: e.Commits, Peers: e.Peers, Replicas: e.Replicas,
 		Points: e.Points, Reporter: e.Reporter, Verifier: e.Verifier, Sites: e.Sites, Preflight: n, Services: n, Volumes: n,
 		Member: n, Mesh: n}}
 }

@@ -52,9 +52,10 @@ func unlinked(st *state.State, all []snapshot.Shared) (guests []spec.Member) {
 // withAway adds to a file the services that another site holds, unless it has or removes them.
 func (in *inForce) withAway(r *api.ApplyRequest) string {
 	var away []spec.ServiceText
+	var blocks BlockCache
 	for _, s := range in.shared {
-		if s.State == api.SiteAway && BlockOf(r.Text, s.Name) == "" && !slices.Contains(r.Remove, s.Name) {
-			away = append(away, spec.ServiceText{Service: s.Name, Text: BlockOf(in.source, s.Name)})
+		if s.State == api.SiteAway && blocks.BlockOf(r.Text, s.Name) == "" && !slices.Contains(r.Remove, s.Name) {
+			away = append(away, spec.ServiceText{Service: s.Name, Text: blocks.BlockOf(in.source, s.Name)})
 		}
 	}
 	return spec.WithBlocks(r.Text, away...)
@@ -68,7 +69,7 @@ func (b *Handlers) ownedHere(in *inForce, next *cluster.Spec, text string, chang
 	}
 	for _, s := range in.shared {
 		// The same text compiles to more nodes after one has joined.
-		changed := spec.Touched(changes, s.Name) && BlockOf(text, s.Name) != BlockOf(in.source, s.Name)
+		changed := spec.Touched(changes, s.Name) && b.blocks.BlockOf(text, s.Name) != b.blocks.BlockOf(in.source, s.Name)
 		switch {
 		case s.Followed && next.Service(s.Name) == nil:
 			return stillShared(&s)
@@ -125,7 +126,7 @@ func (b *Handlers) checkThere(ctx context.Context, next *cluster.Spec, text stri
 	bySite := map[string][]site.Block{}
 	for _, name := range changed {
 		if other := next.Service(name).OtherSite(); other != "" {
-			bySite[other] = append(bySite[other], site.Block{Service: name, Text: BlockOf(text, name), Held: true, Term: math.MaxUint64})
+			bySite[other] = append(bySite[other], site.Block{Service: name, Text: b.blocks.BlockOf(text, name), Held: true, Term: math.MaxUint64})
 		}
 	}
 	for _, other := range slices.Sorted(maps.Keys(bySite)) {

@@ -52,7 +52,7 @@ func (b *Handlers) checkedCopy(ctx context.Context, in *inForce, told site.Told)
 	}
 	q := blockQuery{Version: told.Spec}
 	for _, name := range cmd.SpecApply.Away {
-		if text := BlockOf(in.source, name); text != "" {
+		if text := b.blocks.BlockOf(in.source, name); text != "" {
 			q.Blocks = append(q.Blocks, state.OriginOf(b.versions(), name, text, time.Now().UnixMilli()))
 		}
 	}

@@ -21,10 +21,10 @@ func copiedBy(site string) string { return "site " + site }
 
 // lastChange is the newest of some versions, oldest first, that changed the block of a service and
 // satisfies by; nil: none is kept.
-func lastChange(versions []state.SpecVersion, service string, by func(*state.SpecVersion) bool) *state.SpecVersion {
+func (b *Handlers) lastChange(versions []state.SpecVersion, service string, by func(*state.SpecVersion) bool) *state.SpecVersion {
 	for i := len(versions) - 1; i >= 0; i-- {
 		v := &versions[i]
-		changed := i == 0 && v.N == 1 || i > 0 && BlockOf(string(v.Source), service) != BlockOf(string(versions[i-1].Source), service)
+		changed := i == 0 && v.N == 1 || i > 0 && b.blocks.BlockOf(string(v.Source), service) != b.blocks.BlockOf(string(versions[i-1].Source), service)
 		if changed && by(v) {
 			return v
 		}
@@ -39,11 +39,11 @@ func (b *Handlers) versions() []state.SpecVersion {
 
 // lastCopied answers callLastCopied; "": that version is no longer kept.
 func (b *Handlers) lastCopied(_ context.Context, from site.Caller, service string) (string, error) {
-	v := lastChange(b.versions(), service, func(v *state.SpecVersion) bool { return v.Who == copiedBy(from.Site) })
+	v := b.lastChange(b.versions(), service, func(v *state.SpecVersion) bool { return v.Who == copiedBy(from.Site) })
 	if v == nil {
 		return "", nil
 	}
-	return BlockOf(string(v.Source), service), nil
+	return b.blocks.BlockOf(string(v.Source), service), nil
 }
 
 // reverted returns an event for each of some services whose block is about to be replaced by that of
@@ -52,8 +52,8 @@ func (b *Handlers) reverted(ctx context.Context, other string, services, unknown
 	versions := b.versions()
 	now := &versions[len(versions)-1]
 	for _, name := range services {
-		ours := BlockOf(string(now.Source), name)
-		change := lastChange(versions, name, func(*state.SpecVersion) bool { return true })
+		ours := b.blocks.BlockOf(string(now.Source), name)
+		change := b.lastChange(versions, name, func(*state.SpecVersion) bool { return true })
 		if ours == "" || change == nil || change.Who == copiedBy(other) {
 			if slices.Contains(unknown, name) {
 				events = append(events, &state.Event{Kind: status.EventReverted, Object: name, Severity: "warn",

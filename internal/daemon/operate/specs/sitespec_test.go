@@ -51,7 +51,7 @@ func TestCopyingBlocksAllocatesInProportionToTheirNumber(t *testing.T) {
 		return testing.AllocsPerRun(1, func() {
 			text, _, _ := new(inForce).withBlocks("paris", blocks)
 			in := inForce{source: text, shared: shared}
-			if got := in.withAway(&api.ApplyRequest{}); got != text || BlockOf(text, "s7") != blocks[7].Text {
+			if got := in.withAway(&api.ApplyRequest{}); got != text || new(BlockCache).BlockOf(text, "s7") != blocks[7].Text {
 				t.Fatalf("copied:\n%s\nadded to an empty file:\n%s", text, got)
 			}
 		})

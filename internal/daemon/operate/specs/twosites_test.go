@@ -18,7 +18,7 @@ var atLyon = All(Spec(db(Remote)), Away("db"))
 
 // ownedByLyon is the block of db as lyon sends it.
 func ownedByLyon(lines ...string) site.Block {
-	return site.Block{Service: "db", Text: BlockOf(db(append(lines, Remote)...), "db"), Held: true, Term: 9}
+	return site.Block{Service: "db", Text: new(BlockCache).BlockOf(db(append(lines, Remote)...), "db"), Held: true, Term: 9}
 }
 
 func lyonHas(blocks ...site.Block) Step { return func(e *Env) { e.Sites.Link.Told.Blocks = blocks } }
