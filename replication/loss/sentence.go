@@ -79,7 +79,7 @@ func (s *assessment) describe(l *Loss) string {
 	case l.Unrelated:
 		parts = append(parts, fmt.Sprintf("all data for %s on %s, which %s", service, l.Node, others))
 	case l.Operations > 0:
-		parts = append(parts, fmt.Sprintf("%s of %s on %s that %s", count(l.Operations, "operation"), service, l.Node, others))
+		parts = append(parts, fmt.Sprintf("%s of %s on %s that %s%s", count(l.Operations, "operation"), service, l.Node, others, s.unlessSaved(l)))
 	}
 	if len(l.Adopted) > 0 && !l.OnlyConsistent && !l.Unrelated {
 		parts = append(parts, fmt.Sprintf("the files that were adopted on %s as volume %s of %s, which %s", l.Node, list(l.Adopted), service, others))
@@ -88,6 +88,20 @@ func (s *assessment) describe(l *Loss) string {
 		parts = append(parts, fmt.Sprintf("%s of %s saved on %s", count(uint64(n), "divergent set"), service, l.Node))
 	}
 	return strings.Join(parts, " and ")
+}
+
+// unlessSaved names a divergent set on a remaining node that may contain lost operations. It does not change
+// the verdict, because a set can be incomplete.
+func (s *assessment) unlessSaved(l *Loss) string {
+	epoch := s.inv.Find(l.Node).Position.Epoch
+	for _, k := range s.remaining {
+		for _, set := range k.Divergent {
+			if set.Last.Epoch == epoch && set.Last.Seq >= l.From {
+				return fmt.Sprintf(", unless they are in the divergent set %s on %s", set.Name, k.Node)
+			}
+		}
+	}
+	return ""
 }
 
 // unexamined says why a replica is no evidence.
