@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -46,6 +47,8 @@ type Keeper struct {
 	cfg   Config
 	env   Env
 	tasks group
+
+	committing atomic.Int64 // ticket changes that wait for the log
 
 	mu        sync.Mutex
 	takeovers map[string]*takeover               // by service

@@ -33,6 +33,12 @@ type Basis struct {
 
 var errChanged = refuse(seeStatus+", then run the command again", "the ticket changed while the command was running")
 
+// ErrUnconfirmed is wrapped by the error of a ticket change whose result is unknown.
+var ErrUnconfirmed = errors.New("the cluster log at this site has not confirmed the ticket change")
+
+// perQueuedCommit extends the wait for a commit for each one ahead of it. The loss of a site changes all tickets at once.
+const perQueuedCommit = 200 * time.Millisecond
+
 // commit commits changes in one log entry, and waits until this node's log has come so far.
 // It returns the new view of the first, and the index of the entry.
 func (k *Keeper) commit(ctx context.Context, changes ...change) (v *view, index uint64, err error) {
@@ -42,7 +48,9 @@ func (k *Keeper) commit(ctx context.Context, changes ...change) (v *view, index 
 		parts = append(parts, state.TicketPart{Command: c.Command, Service: c.Service, Decision: c.on.completed(c.Decision, c.Command)})
 	}
 	o := changes[0].Order
-	ctx, cancel := k.env.WithTimeout(ctx, ticket.VoteLasts)
+	ahead := k.committing.Add(1) - 1
+	defer k.committing.Add(-1)
+	ctx, cancel := k.env.WithTimeout(ctx, ticket.VoteLasts+time.Duration(ahead)*perQueuedCommit)
 	defer cancel()
 	out, err := k.env.Commit(ctx, &state.Command{Who: o.Who, Reason: o.Reason, Decision: parts[0].Decision,
 		Ticket: &state.Ticket{Service: o.Service, Command: parts[0].Command, With: parts[1:]}})
@@ -51,7 +59,7 @@ func (k *Keeper) commit(ctx context.Context, changes ...change) (v *view, index 
 	}
 	switch {
 	case err != nil:
-		return nil, 0, fmt.Errorf("the cluster log at this site has not confirmed the ticket change for %s, but it may still take effect (%s): %w", o.Service, seeStatus, err)
+		return nil, 0, fmt.Errorf("%w for %s, but it may still take effect (%s): %w", ErrUnconfirmed, o.Service, seeStatus, err)
 	case out.Result == lock.Conflict:
 		return nil, 0, errChanged
 	case out.Err() != nil:

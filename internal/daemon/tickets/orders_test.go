@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -131,4 +133,39 @@ func TestNoAutomaticTakeoverOfAServiceThatMustNotMove(t *testing.T) {
 			}
 		})
 	}
+}
+
+// slowLog answers one command every 50 ms, and rejects it.
+type slowLog struct {
+	Env
+	queued atomic.Int64
+}
+
+func (s *slowLog) Commit(ctx context.Context, _ *state.Command) (state.Outcome, error) {
+	select {
+	case <-time.After(time.Duration(s.queued.Add(1)) * 50 * time.Millisecond):
+		return state.Outcome{Result: lock.Conflict}, nil
+	case <-ctx.Done():
+		return state.Outcome{}, ctx.Err()
+	}
+}
+
+func TestATicketChangeWaitsForThoseAheadOfIt(t *testing.T) {
+	runLyon(t, lagOf(maxLoss), func(t *testing.T, l *lyon) {
+		l.inherit()
+		k := NewIn(&slowLog{Env: l}, l.keeper.cfg)
+		var all sync.WaitGroup
+		var unanswered atomic.Int64
+		for range 500 {
+			all.Go(func() {
+				if _, err := k.Claim(t.Context(), orderFor("db"), Basis{SiteOff: true}); !errors.Is(err, errChanged) {
+					unanswered.Add(1)
+				}
+			})
+			time.Sleep(time.Microsecond)
+		}
+		if all.Wait(); unanswered.Load() > 0 {
+			t.Errorf("%d changes timed out", unanswered.Load())
+		}
+	})
 }

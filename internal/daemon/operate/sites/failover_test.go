@@ -1,6 +1,8 @@
 package sites
 
 import (
+	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,6 +21,19 @@ func conceding(released bool) api.SiteMoveRequest {
 	return api.SiteMoveRequest{Order: Alice, Service: "db", ConcededTerm: ticket.Concession{Term: 2, Released: released}.Code("db", 7)}
 }
 
+// surveysAtMost limits how often b is asked for its view, which lists all services.
+func surveysAtMost(t *testing.T, limit int64) Step {
+	var surveys atomic.Int64
+	return func(e *Env) {
+		api.OpSiteStatus.BindQuiet(e.Node("b").Ops, func(context.Context, api.SiteQuery) (*api.SiteStatus, error) {
+			if n := surveys.Add(1); n > limit {
+				t.Errorf("b was surveyed %d times", n)
+			}
+			return &api.SiteStatus{Site: "paris"}, nil
+		})
+	}
+}
+
 func TestSiteFailover(t *testing.T) {
 	try := suite(t, (*Handlers).SiteFailover, atLyon)
 	r := declareOff("lyon")
@@ -33,9 +48,11 @@ func TestSiteFailover(t *testing.T) {
 		`take.Decision.Kind=site-failover > take.Decision.Kind=site-claim`,
 		ticketOfDB(func(r *ticket.Record) { r.Phase = ticket.Here }), shop, Away("db"), SiteLost)
 	try("ticket", r, `refused~injected`, SiteLost, Fail("take"))
+	try("the log does not answer", r, `timeout~is unknown`, SiteLost, FailWith("take", tickets.ErrUnconfirmed))
 
 	all, both := api.SiteMoveRequest{All: true, VerifiedOff: r.VerifiedOff}, All(withWeb("", ""), Away("web"), SiteLost)
 	try("all", all, `Text~db is active*. web is active | Decisions > Decisions | Lost.Unknown | step~starting web`, both)
+	try("all share the check that the site is off", all, `call=take`, both, surveysAtMost(t, 2))
 	try("one of all fails", all, `refused~no data yet*web is active`, both,
 		ownReplica(func(s *data.Standing) { s.WhyNot = "no data yet" }))
 }

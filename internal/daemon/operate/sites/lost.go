@@ -3,6 +3,7 @@ package sites
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -44,6 +45,8 @@ type declaration struct {
 	p     api.Progress
 	all   survey.Views
 	began time.Time // before the survey: an age that counts from here is never too small
+
+	hears func() string // Handlers.heardBy for the other site
 }
 
 func (b *Handlers) declared(ctx context.Context, verb string, r api.SiteMoveRequest, p api.Progress, do func(*declaration, context.Context) (*api.Outcome, error)) (*api.Outcome, error) {
@@ -52,8 +55,12 @@ func (b *Handlers) declared(ctx context.Context, verb string, r api.SiteMoveRequ
 		return nil, err
 	}
 	if own := b.Sites.Own(); r.To != "" && r.To != own {
-		return nil, api.Refusal("site "+verb+" refused", fmt.Sprintf("this node is at %s, but the command must run at the site that takes over", own),
-			fmt.Sprintf("run it on a node at %s. While both sites are up, use hanode site switchover, which loses no data", r.To))
+		refusal := api.Refusal("site "+verb+" refused", fmt.Sprintf("this node is at %s, but the command must run at the site that takes over", own),
+			"run it on a node at "+r.To)
+		if r.All {
+			return nil, refusal
+		}
+		return nil, refusal.Offer("to move it without data loss,", api.OpSiteSwitchover.Command(api.SiteMoveRequest{Service: list[0].Unit(), To: r.To}))
 	}
 	for _, name := range r.VerifiedOff {
 		if name != arbiterParty && !slices.ContainsFunc(list, func(s snapshot.Shared) bool { return s.Peer == name }) {
@@ -78,18 +85,28 @@ func (b *Handlers) declared(ctx context.Context, verb string, r api.SiteMoveRequ
 	// Services that do not fit go last, so that they cannot take the place of a protected one.
 	var fitting sync.WaitGroup
 	fits := func(s *snapshot.Shared) bool { return all.WhyUnplaced(survey.UnitOf(shared, s).In(api.SiteAway)) == "" }
+	// Services that are taken together share one check that their site is off, because it surveys all services.
+	type batch struct {
+		site string
+		fits bool
+	}
+	hears := map[batch]func() string{}
 	for i := range list {
-		if fits(&list[i]) {
+		k := batch{list[i].Peer, fits(&list[i])}
+		if k.fits {
 			fitting.Add(1)
 		}
+		hears[k] = sync.OnceValue(func() string { return b.heardBy(ctx, k.site, began) })
 	}
 	return eachShared(list, p, func(s *snapshot.Shared, p api.Progress) (*api.Outcome, error) {
-		if fits(s) {
+		k := batch{s.Peer, fits(s)}
+		if k.fits {
 			defer fitting.Done()
 		} else {
 			fitting.Wait()
 		}
-		return do(&declaration{Handlers: b, what: "site " + verb + " of " + survey.Subject(s), r: &r, s: s, unit: survey.UnitOf(shared, s), p: p, all: all, began: began}, ctx)
+		return do(&declaration{Handlers: b, what: "site " + verb + " of " + survey.Subject(s), r: &r, s: s, unit: survey.UnitOf(shared, s), p: p, all: all, began: began,
+			hears: hears[k]}, ctx)
 	})
 }
 
@@ -118,7 +135,7 @@ func (d *declaration) silentParties() (parties []string) {
 }
 
 // basis is what the person has declared. It refuses an order that does not name every silent party.
-func (d *declaration) basis(ctx context.Context, plan *api.Plan) (tickets.Basis, error) {
+func (d *declaration) basis(plan *api.Plan) (tickets.Basis, error) {
 	for _, party := range plan.VerifiedOff {
 		if !slices.Contains(d.r.VerifiedOff, party) {
 			return tickets.Basis{}, api.Refusal(d.what+" refused", fmt.Sprintf("you have not confirmed that %s is powered off. If only the WAN link is down, this would cause split brain", party),
@@ -127,9 +144,9 @@ func (d *declaration) basis(ctx context.Context, plan *api.Plan) (tickets.Basis,
 	}
 	off := slices.Contains(plan.VerifiedOff, d.s.Peer)
 	if off {
-		if node := d.heardBy(ctx, d.s.Peer, d.began); node != "" {
+		if node := d.hears(); node != "" {
 			return tickets.Basis{}, api.Refusal(d.what+" refused", fmt.Sprintf("%s is not powered off: %s received a message from it after this command started", d.s.Peer, node),
-				fmt.Sprintf("power off its nodes and run the command again, or run hanode site switchover %s on a node that can reach it", d.s.Name))
+				"check it with hanode site status on "+node+", or power off its nodes and run the command again")
 		}
 	}
 	declares := off || d.r.ConcededTerm != ""
@@ -179,7 +196,7 @@ func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 	if d.r.Plan {
 		return &api.Outcome{Service: s.Name, Plan: d.Commits.Based(plan)}, nil
 	}
-	basis, err := d.basis(ctx, plan)
+	basis, err := d.basis(plan)
 	if err != nil {
 		return nil, err
 	}
@@ -281,7 +298,9 @@ func (d *declaration) newerReplicas(away survey.Unit, heirs []*api.SiteCopy) (wa
 
 // commit changes the tickets, and waits until the services run.
 func (d *declaration) commit(ctx context.Context, change func(context.Context, []tickets.Part) (uint64, error), parts []tickets.Part) (*api.Outcome, error) {
-	if _, err := change(ctx, parts); err != nil {
+	if _, err := change(ctx, parts); errors.Is(err, tickets.ErrUnconfirmed) {
+		return nil, &api.Error{Code: api.CodeTimeout, What: "the result of the " + d.what + " is unknown", Why: err.Error(), Do: "run the command again"}
+	} else if err != nil {
 		return nil, moves.SiteRefusal(d.what, err)
 	}
 	return d.mover.AwaitTaken(ctx, d.s, parts, d.began, d.p)
@@ -342,7 +361,7 @@ func (d *declaration) claim(ctx context.Context) (*api.Outcome, error) {
 	if d.r.Plan {
 		return &api.Outcome{Service: s.Name, Plan: d.Commits.Based(plan)}, nil
 	}
-	basis, err := d.basis(ctx, plan)
+	basis, err := d.basis(plan)
 	if err != nil {
 		return nil, err
 	}
