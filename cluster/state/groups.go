@@ -77,8 +77,6 @@ func (s *State) changeGroupTickets(index uint64, c *Command, members []*Service)
 			continue
 		case parts[i].Op != c.Ticket.Op:
 			return refuse(lock.Conflict, "the command has different operations for %s and %s", named.Name, m.Name)
-		case c.Ticket.Op == ticket.Give && m.Rewind.Running():
-			return refuse(lock.Conflict, "%s is being rewound; wait until the rewind has finished", m.Name)
 		}
 		trial := m.Lock.Clone()
 		if result := trial.ChangeTicket(&s.Group, parts[i].Command); result != lock.Accepted {

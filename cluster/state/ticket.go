@@ -62,6 +62,20 @@ func (s *State) DeletedTicket(service string) ticket.Record {
 	return ticket.Record{}
 }
 
+// RewindBlockingSiteMove names the service whose unfinished rewind prevents a site switchover of v (R9), or returns "".
+// That is v itself, or a member of its group that would move with it.
+func (s *State) RewindBlockingSiteMove(v *Service) string {
+	if v.Rewind.Running() {
+		return v.Name
+	}
+	for _, m := range s.GroupOf(v) {
+		if m.Rewind.Running() && m.Lock.Ticket.Needs(ticket.Give) {
+			return m.Name
+		}
+	}
+	return ""
+}
+
 func (s *State) changeTicket(index uint64, c *Command) Outcome {
 	v := s.ServiceByName(c.Ticket.Service)
 	switch {
@@ -71,8 +85,8 @@ func (s *State) changeTicket(index uint64, c *Command) Outcome {
 		return Outcome{Result: lock.Unknown, Text: "there is no service named " + c.Ticket.Service}
 	case v.Lock.Ticket.NeverShared():
 		return Outcome{Result: lock.Unknown, Text: c.Ticket.Service + " has no second site"}
-	case c.Ticket.Op == ticket.Give && v.Rewind.Running():
-		return Outcome{Result: lock.Conflict, Text: c.Ticket.Service + " is being rewound; wait until the rewind has finished"}
+	case c.Ticket.Op == ticket.Give && s.RewindBlockingSiteMove(v) != "":
+		return Outcome{Result: lock.Conflict, Text: s.RewindBlockingSiteMove(v) + " is being rewound; wait until the rewind has finished"}
 	}
 	if members := s.GroupOf(v); members != nil || len(c.Ticket.With) > 0 {
 		return s.changeGroupTickets(index, c, members)

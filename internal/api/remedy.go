@@ -2,6 +2,7 @@ package api
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -108,4 +109,17 @@ func RefusalUntilFenced(what, why, node string) *Error {
 func HowToRelink(own, other string) string {
 	return fmt.Sprintf("run %s at %s, then hanode site invite %[2]s at %s, and then the printed hanode site join command at %[2]s",
 		OpSiteRemove.Command(SiteRequest{Site: own}), other, own)
+}
+
+// Admission returns the refusal that a command would get now, or nil if none is known. A nil Admission knows of none.
+type Admission func(context.Context, Command) *Error
+
+// Advise recommends a command in the text of a plan, or says why it would be refused.
+func (a Admission) Advise(ctx context.Context, c Command) string {
+	if a != nil {
+		if refusal := a(ctx, c); refusal != nil {
+			return fmt.Sprintf("see hanode status (%s is not possible now: %s)", c.Op.Name, cmp.Or(refusal.Why, refusal.What))
+		}
+	}
+	return "run " + c.String()
 }

@@ -73,7 +73,7 @@ func TestEveryFlippedBitIsRefusedOrDoesNoHarm(t *testing.T) {
 			var d *Damage
 			switch {
 			case errors.As(err, &d):
-				if refused++; d.File == "" || !strings.Contains(err.Error(), "hanode volume replace") {
+				if refused++; d.File == "" || !strings.Contains(err.Error(), replication.RebuildAdvice) {
 					t.Fatalf("%s byte %d: %v", name, off, err)
 				}
 			case err != nil && off >= 8 && off < 12 || errors.As(err, new(*Foreign)):

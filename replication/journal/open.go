@@ -22,7 +22,7 @@ type Damage struct {
 
 func (d *Damage) Error() string {
 	return fmt.Sprintf("%s is damaged at byte %d: %s. The file cannot be used, and the disk may be failing. "+
-		"Check the disk, then rebuild this replica from the other node with `hanode volume replace`", d.File, d.Offset, d.What)
+		"Check the disk, then "+replication.RebuildAdvice, d.File, d.Offset, d.What)
 }
 
 // Foreign is the error for a file that belongs to somebody else.
@@ -108,7 +108,7 @@ func (o *opening) open() error {
 		return err
 	}
 	if slices.Contains(names, brokenName) {
-		return fmt.Errorf("%w: see %s for details. Its contents may be corrupt. Rebuild this replica from the other node with `hanode volume replace`",
+		return fmt.Errorf("%w: see %s for details. Its contents may be corrupt, so "+replication.RebuildAdvice,
 			ErrBroken, join(o.dir, brokenName))
 	}
 	if err := o.checkFilesFailed(names); err != nil {

@@ -147,7 +147,7 @@ func CheckHeader(fs FS, dir string, h Header) error {
 	var d Header
 	if err := loadDoc(fs, name, volMagic, &d); errors.Is(err, ErrNoState) {
 		return fmt.Errorf("%s is not the backing directory of a volume (file `header`: %w) and will not be filled automatically. "+
-			"Mount the disk that belongs there, or rebuild the replica with `hanode volume replace`", dir, err)
+			"Mount the disk that belongs there, or "+replication.RebuildAdvice, dir, err)
 	} else if err != nil {
 		return fmt.Errorf("cannot read the volume header: %w", err)
 	}

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
 	"github.com/hanode/hanode/replication/tree"
@@ -46,8 +47,8 @@ func (s *Start) prepare(set volumeSet) (made bool, err error) {
 		case !empty:
 			return made, fmt.Errorf("%w (the directory contains other files)", err)
 		case !s.Make && !added:
-			return made, fmt.Errorf("the backing directory %s of volume %s/%s is missing or empty, although this node had a replica: mount the disk that belongs there, or rebuild the replica with: hanode volume replace %s --node %s",
-				dir, s.Service, s.Volumes[i].Name, s.Service, s.Name)
+			return made, fmt.Errorf("the backing directory %s of volume %s/%s is missing or empty, although this node had a replica: mount the disk that belongs there, or %s",
+				dir, s.Service, s.Volumes[i].Name, replication.RebuildAdvice)
 		}
 		if !added {
 			if err := s.lost(i); err != nil {

@@ -31,7 +31,7 @@ func TestCreatingAReplicaCanBeRepeatedAfterAnyError(t *testing.T) {
 			b.must(os.Remove(a.path(name)))
 		}
 		a.spec.Make = false
-		wantErr(b, prepare(), "hanode volume replace db --node a")
+		wantErr(b, prepare(), replication.RebuildAdvice)
 		a.spec.Make = true
 		a.setVolumes("data", "wal", "logs")
 		b.active().kill()

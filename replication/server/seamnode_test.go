@@ -22,6 +22,7 @@ import (
 	"github.com/hanode/hanode/internal/daemon/dispatch"
 	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/sandbox/sim"
+	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/journal/disk"
 	"github.com/hanode/hanode/replication/server"
 )
@@ -299,7 +300,7 @@ func (r *seamRun) launch(ctx context.Context, cfg server.Config) (*server.Server
 func (r *seamRun) raise(k *alarm.Kind, object string, words ...any) {
 	n, text := r.n, fmt.Sprint(words...)
 	fmt.Fprintln(&n.log, "alarm", k.Code, object, text)
-	if k != alarm.Volume || !strings.Contains(text, "hanode volume replace") || r.replacing.Swap(true) {
+	if k != alarm.Volume || !strings.Contains(text, replication.RebuildAdvice) || r.replacing.Swap(true) {
 		return
 	}
 	r.Go(func(ctx context.Context) {

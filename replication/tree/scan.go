@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/replication"
 )
 
 // scan reads every directory once. Workers take directories from a stack of file ids, which holds 8 bytes for a directory that is not read yet.
@@ -28,7 +30,7 @@ func (t *Tree) scanAll() error {
 	}
 	t.mnt = mnt
 	if id, err := idOfFd(t.rootfd); err != nil || id != rootID {
-		return fmt.Errorf("%s does not have file id %d (%v): either it is not the file tree of a volume, or it was copied without its extended attributes; rebuild the replica with `hanode volume replace`", filepath.Join(t.dir, treeName), rootID, err)
+		return fmt.Errorf("%s does not have file id %d (%v): either it is not the file tree of a volume, or it was copied without its extended attributes; "+replication.RebuildAdvice, filepath.Join(t.dir, treeName), rootID, err)
 	}
 	if t.kept, err = t.takeKept(h); err != nil {
 		return err
@@ -184,7 +186,7 @@ func (s *scan) name(dir FileID, fd int, name string, typ uint32) (FileID, error)
 		return 0, nil
 	}
 	if old, had := t.index.put(id, h); had && old != h {
-		return 0, fmt.Errorf("%s has the same file id (%x) as another file in the volume, because files were copied into the backing directory with their extended attributes; remove the duplicate, or rebuild the replica with `hanode volume replace`",
+		return 0, fmt.Errorf("%s has the same file id (%x) as another file in the volume, because files were copied into the backing directory with their extended attributes; remove the duplicate, or "+replication.RebuildAdvice,
 			pathOf(fd, name), uint64(id))
 	} else if had {
 		return 0, nil // another name of it

@@ -172,7 +172,7 @@ func (t *Tree) open() (err error) {
 		path := filepath.Join(t.dir, d.name)
 		if *d.fd, err = unix.Open(path, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0); err != nil {
 			*d.fd = -1
-			return fmt.Errorf("cannot open %s: %w; a backing directory must contain %s and %s. Create it with `hanode volume adopt`, or rebuild the replica with `hanode volume replace`", path, err, treeName, limboName)
+			return fmt.Errorf("cannot open %s: %w; a backing directory must contain %s and %s. Create it with `hanode volume adopt`, or "+replication.RebuildAdvice, path, err, treeName, limboName)
 		}
 	}
 	t.piece, t.order = pieceOn(t.rootfd), commitOrderOn(t.rootfd)

@@ -70,8 +70,11 @@ func reachable(c *snapshot.Snapshot, except []string) (up cluster.MemberSet) {
 func force(c *snapshot.Detail, inv loss.Inventory, r api.ForceRequest, up cluster.MemberSet) (*state.ForceGrant, error) {
 	st, what := c.State(), ForceRefused(r)
 	s, to := st.ServiceByName(r.Service), st.MemberByName(r.To)
-	if s == nil || to == nil {
-		return nil, api.Errorf(api.CodeUsage, "service %s or node %s does not exist; hanode status lists the services and nodes", r.Service, r.To)
+	if s == nil {
+		return nil, api.Errorf(api.CodeUsage, "service %s does not exist; hanode status lists the services", r.Service)
+	}
+	if to == nil {
+		return nil, api.Errorf(api.CodeUsage, "node %s does not exist or was removed; hanode status lists the nodes", r.To)
 	}
 	look, _ := c.Look(s.No)
 	holder, target := s.Lock.Holder.Node, inv.Find(r.To)

@@ -11,6 +11,14 @@ import (
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
 
+// NotJoined is the error of a daemon that the log has not admitted, or has removed.
+func NotJoined(c *snapshot.Snapshot) error {
+	if m := c.State().Member(c.Self()); m != nil && m.Removed {
+		return api.Refusal("this node cannot run the command", m.Name+" was removed from the cluster", "run the command on a current member")
+	}
+	return api.StateNotCurrent()
+}
+
 // RecoverAfter is how long a node must have been without quorum before it accepts recover.
 const RecoverAfter = 60 * time.Second
 

@@ -197,7 +197,7 @@ func (v *Copy) Run(ctx context.Context) {
 				return
 			}
 			v.unprotect() // the operator may have to repair the directory or unmount its disk
-			v.Raise(alarm.Volume, v.Service, err)
+			v.Raise(alarm.Volume.Do(v.rebuildRemedy(err)), v.Service, err)
 			v.mu.Lock()
 			v.why, v.begins = err.Error(), false
 			if v.since.IsZero() {

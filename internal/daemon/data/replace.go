@@ -13,6 +13,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/disks"
 	"github.com/hanode/hanode/replication/journal"
 	"github.com/hanode/hanode/replication/journal/disk"
@@ -325,4 +326,19 @@ func deleteCopy(dir string) error {
 		}
 	}
 	return d.Sync()
+}
+
+// rebuildRemedy is the remedy for a replica that cannot be opened, or "" if it only waits for its initial files.
+// A replica cannot be replaced while it counts as in sync.
+func (v *Copy) rebuildRemedy(cause error) string {
+	if errors.As(cause, new(noFiles)) {
+		return ""
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.facts.InSync.Has(v.facts.Self.Member) {
+		return alarm.Volume.Remedy + ". If the replica is lost or damaged, first start the service on another node (see hanode status)"
+	}
+	replace := api.OpVolume.Command(api.VolumeRequest{Action: api.VolumeReplace, Service: v.Service, Node: v.Dir.Identity.Name})
+	return alarm.Volume.Remedy + ". If the replica is lost or damaged, run " + replace.String()
 }

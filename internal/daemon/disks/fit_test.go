@@ -152,3 +152,15 @@ func TestTheRemedyForAReplicaDependsOnItsOrigin(t *testing.T) {
 		t.Errorf("the adopted volumes are %v", got)
 	}
 }
+
+func TestTheRemedyForAnOccupiedArchiveDirectoryKeepsItsFiles(t *testing.T) {
+	dir := nstest.MemoryDir(t)
+	sv := &cluster.ServiceSpec{Name: "db", Volumes: []cluster.VolumeSpec{{Backing: dir + "/back"}}, Rewind: &cluster.RewindSpec{Dir: dir + "/archive", MinFree: 1}}
+	writeFile(t, dir+"/archive/file", "the only copy")
+	_, _, problems := ArchiveFit(sv, "a", dir+"/state")
+	wantProblem(t, problems, "another directory, or move the files out")
+
+	must(t, os.Rename(dir+"/archive/file", dir+"/file"))
+	_, _, problems = ArchiveFit(sv, "a", dir+"/state")
+	wantProblem(t, problems, "")
+}

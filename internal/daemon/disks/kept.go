@@ -19,6 +19,8 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/base/smallfile"
+	"github.com/hanode/hanode/replication/journal"
+	"github.com/hanode/hanode/replication/journal/disk"
 	"github.com/hanode/hanode/replication/memory/store"
 )
 
@@ -34,6 +36,20 @@ type Kept struct {
 
 	Had      map[string]Place     `json:"had"`      // every volume that was here, by its name, until it is released
 	Scrubbed map[string]time.Time `json:"scrubbed"` // when each was last compared with the active's
+}
+
+// WhyNotRelease says why this node cannot release a volume that the spec no longer has, and what to do. Both are empty if it can.
+// The command asks it, and so do messages that recommend the command.
+func (k *Kept) WhyNotRelease(service, volume, self string) (why, do string) {
+	at, ok := k.Had[volume]
+	if !ok {
+		return self + " never had this volume, or has already released it", "specify a node that had the volume with --node NAME"
+	}
+	if h, err := journal.ReadHeader(disk.OS{}, at.Backing); err == nil && (h.Service != service || h.Volume != volume) {
+		return fmt.Sprintf("its backing directory %s now contains the volume %s/%s", at.Backing, h.Service, h.Volume),
+			"if you have moved the old backing directory, copy the files from its subdirectory tree"
+	}
+	return "", ""
 }
 
 // Place is where a volume is.

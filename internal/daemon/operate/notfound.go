@@ -1,6 +1,9 @@
 package operate
 
-import "github.com/hanode/hanode/internal/api"
+import (
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/admit"
+)
 
 // qualifyNotFound keeps a daemon from denying that something exists before it has the cluster's state. After a start, that state is empty
 // until a leader has confirmed the log.
@@ -8,8 +11,9 @@ func (b *Backend) qualifyNotFound(err error) error {
 	if api.AsError(err).Code != api.CodeNotFound {
 		return err
 	}
-	if c := b.cfg.Member.Snapshot(); c.Err() != nil || c.Joined() {
+	c := b.cfg.Member.Snapshot()
+	if c.Err() != nil || c.Joined() {
 		return err
 	}
-	return api.StateNotCurrent()
+	return admit.NotJoined(c)
 }

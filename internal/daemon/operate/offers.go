@@ -7,7 +7,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 )
 
-// dryRunWait bounds how long the dry runs of its remedies delay a refusal.
+// dryRunWait bounds how long the dry runs of its remedies delay a refusal or a plan.
 const dryRunWait = 2 * time.Second
 
 // inDryRun marks the context of such a dry run, whose own remedies nobody reads.
@@ -21,6 +21,19 @@ func (b *Backend) QualifyError(ctx context.Context, err error) error {
 		api.AsError(err).Withdraw(func(c api.Command) bool { return b.refuses(ctx, c) })
 	}
 	return b.qualifyNotFound(err)
+}
+
+// admit implements api.Admission.
+func (b *Backend) admit(ctx context.Context, c api.Command) *api.Error {
+	if ctx.Value(inDryRun{}) != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithValue(ctx, inDryRun{}, true), dryRunWait)
+	defer cancel()
+	if _, err := c.DryRun().Run(ctx, b); err != nil && ctx.Err() == nil && api.AsError(err).Code == api.CodeRefused {
+		return api.AsError(err)
+	}
+	return nil
 }
 
 // refuses is false if the dry run has no answer in time. Its caller has no name, so a denial says nothing either.

@@ -90,10 +90,10 @@ func New(cfg Config) *Backend {
 	mover := moves.New(self, cfg.Log, moves.Runtime{}, moveEnv{b.Reporter, commits, b.Replicas, &b.cfg})
 	b.Services = &services.Handlers{Deps: services.Deps{Self: self, Log: cfg.Log, Cluster: cfg.Member, News: cfg.News,
 		Local: cfg.Services, Moves: cfg.Moves, Commits: commits, Peers: others, Replicas: b.Replicas, Points: points,
-		Reporter: b.Reporter, Verifier: b.Verifier, Mover: mover}}
+		Reporter: b.Reporter, Verifier: b.Verifier, Mover: mover, Admission: b.admit}}
 	b.volumes = &volumes.Handlers{Deps: volumes.Deps{Self: self, StateDir: cfg.Dir.Path, Log: cfg.Log, Cluster: cfg.Member,
 		Local: cfg.Services, Commits: commits, Peers: others, Replicas: b.Replicas, Points: points, Sites: cfg.Sites,
-		DataID: cfg.DataID, LocalSpec: cfg.LocalSpec}}
+		DataID: cfg.DataID, LocalSpec: cfg.LocalSpec, Admission: b.admit}}
 	b.upkeep = &upkeep.Handlers{Deps: upkeep.Deps{Self: self, Release: cfg.Version, Log: cfg.Log, Authority: cfg.Dir.CA,
 		Cluster: cfg.Member, Local: cfg.Services, Commits: commits, Peers: others, Replicas: b.Replicas,
 		Reporter: b.Reporter, Member: cfg.Member, Mesh: cfg.Member.Mesh(), Raft: cfg.Member.Group(), Sites: cfg.Sites,

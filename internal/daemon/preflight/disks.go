@@ -80,6 +80,7 @@ func (b *Checker) unfitAdditions(is *cluster.ServiceSpec, k *disks.Kept) (out []
 		_, err := os.Lstat(filepath.Join(v.Backing, "header"))
 		had, missing := k.Had[v.Name], errors.Is(err, os.ErrNotExist)
 		p := spec.Problem{Service: is.Name, Where: fmt.Sprintf("volume %q", v.Name)}
+		noRelease, _ := k.WhyNotRelease(is.Name, v.Name, b.Self)
 		switch {
 		case joins && missing && had.Backing == v.Backing && had.Disk != "" && had.Disk != disks.DiskAt(v.Backing):
 			p.What = v.Backing + " contained its files, but a different file system is mounted there now"
@@ -92,13 +93,15 @@ func (b *Checker) unfitAdditions(is *cluster.ServiceSpec, k *disks.Kept) (out []
 				p.What = fmt.Sprintf("%s has its latest files from before it was removed, but the volume would start with the files of %s, which would overwrite them", b.Self, first)
 			}
 			p.Remedy = fmt.Sprintf("run hanode volume release %s/%s --to DIR on %s to keep them as a plain directory", is.Name, v.Name, b.Self)
-			if !joins || len(is.Remotes) == 0 {
+			if noRelease != "" {
+				p.Remedy = "choose another name for the volume, because " + noRelease
+			} else if !joins || len(is.Remotes) == 0 {
 				p.Remedy = StartOn(st, is.Name, b.Self, active) + ", or " + p.Remedy
 			}
 		case joins && first == b.Self && len(is.Remotes) > 0:
 			p.What = "it would start with existing files, which the replication lag of the second site does not account for"
 			p.Remedy = addWithoutRemote(st, is, b.Self)
-			if had.Backing != "" { // a restored node has no record of the volume, and cannot release it
+			if noRelease == "" { // a restored node has no record of the volume
 				p.Remedy = fmt.Sprintf("run hanode volume release %s/%s --to DIR on %s and on every other node that had the volume, "+
 					"add the volume empty, and copy the files into it from the DIR of the node that last served it. Or %s", is.Name, v.Name, b.Self, p.Remedy)
 			}

@@ -95,7 +95,7 @@ func lockOf(c *decide.Core, v *state.Service) *api.SiteLock {
 	st, l := c.State(), &v.Lock
 	_, _, _, quorum := c.Quorum()
 	out := &api.SiteLock{Quorum: quorum && c.Joined(), Resting: v.Stopped || l.Held, Sticky: l.Sticky, NeverServed: st.NeverServed(v),
-		Released: l.Ticket.Phase == ticket.Released, PeerHeardMs: api.NotKnown}
+		Released: l.Ticket.Phase == ticket.Released, PeerHeardMs: api.NotKnown, Rewinding: st.RewindBlockingSiteMove(v)}
 	up := func(n cluster.MemberNo) bool { return c.Age(n) < st.Timing().Kick }
 	if n := l.Holder.Node; n != 0 && st.Member(n) != nil && !st.Member(n).Removed {
 		out.LastActive, out.LastActiveUp = st.MemberName(n), up(n)
@@ -113,11 +113,6 @@ func lockOf(c *decide.Core, v *state.Service) *api.SiteLock {
 		}
 		if up(n) && !l.Eligible.Has(n) {
 			out.Unlisted = append(out.Unlisted, st.MemberName(n))
-		}
-	}
-	for _, m := range append(st.GroupOf(v), v) {
-		if m.Rewind.Running() {
-			out.Rewinding = m.Name
 		}
 	}
 	if out.Quorum && l.Ticket.Elsewhere() {

@@ -48,6 +48,7 @@ func TestTheRemedyWorksAfterANodeIsLostDuringARewind(t *testing.T) {
 					_, err := bubble.Try(s.on["a"], api.OpSiteSwitchover, api.SiteMoveRequest{Order: api.Order{Plan: plan}, Service: moved, To: "paris", AcceptLoss: true})
 					wantRefusal(w.T, err, api.CodeRefused, "db is being rewound")
 				}
+				wantNoSwitchoverHint(s, moved, c.standbyOutdated)
 				remedy, other := s.on["d"].Service("db").Remedy, s.on["a"].Service("db").Remedy
 				if remedy == nil || other == nil || remedy.Line() != other.Line() {
 					w.Fatalf("the remedy is %+v at lyon and %+v at paris", remedy, other)
@@ -73,5 +74,24 @@ func TestTheRemedyWorksAfterANodeIsLostDuringARewind(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// wantNoSwitchoverHint checks the plans and refusals that would otherwise recommend a site switchover to paris.
+func wantNoSwitchoverHint(s *movingSites, service string, parisIsNewer bool) {
+	check := func(hint any, reason string) {
+		s.Helper()
+		if text := fmt.Sprint(hint); strings.Contains(text, "hanode site switchover") || !strings.Contains(text, reason) {
+			s.Errorf("want %q and no site switchover: %s", reason, text)
+		}
+	}
+	plan := api.Order{Plan: true}
+	_, err := bubble.Try(s.on["d"], api.OpSiteFailover, api.SiteMoveRequest{Order: plan, Service: service, To: "paris"})
+	check(api.AsError(err).Do, "on a node at paris")
+	_, err = bubble.Try(s.on["a"], api.OpSiteFailover, api.SiteMoveRequest{Order: plan, Service: service})
+	check(api.AsError(err).Do, "hanode")
+	if parisIsNewer {
+		check(bubble.Do(s.on["d"], api.OpForce, api.ForceRequest{Order: plan, Service: "db", To: "d"}).Plan.Warnings, "db is being rewound")
+		check(bubble.Do(s.on["a"], api.OpVolume, api.VolumeRequest{Order: plan, Action: api.VolumeReplace, Service: "db"}).Warnings, "db is being rewound")
 	}
 }

@@ -165,7 +165,7 @@ var mayImport = map[string][]string{
 		"internal/daemon/data", "internal/daemon/inventory", "internal/daemon/jobs", "internal/daemon/local", "internal/daemon/output",
 		"internal/daemon/peers", "internal/daemon/preflight", "internal/daemon/restorepoints", "internal/daemon/site", "internal/daemon/snapshot",
 		"internal/daemon/status", "internal/daemon/tickets", "internal/daemon/verification", "replication/recorder",
-		"internal/daemon/moves"},
+		"internal/daemon/moves", "internal/daemon/admit"},
 	"internal/daemon/operate/services": {"cluster", "failover/claim", "failover", "replication", "internal/api", "internal/daemon/commit", "internal/daemon/inventory",
 		"internal/daemon/local", "internal/daemon/restorepoints", "internal/daemon/snapshot", "internal/daemon/status",
 		"internal/daemon/moves", "internal/daemon/admit"},

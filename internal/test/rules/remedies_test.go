@@ -27,11 +27,8 @@ var plainRemedies = map[string]int{
 	"cluster/raft":           1,
 	"internal/daemon/member": 2,
 
-	// Errors of a volume server, which knows only its own replica. The command assesses the loss when it is run.
-	"replication/journal": 3,
-	"replication/memory":  1,
-	"replication/server":  1,
-	"replication/tree":    3,
+	// A failed promotion with incomplete memory, which only the volume server can recognize.
+	"replication/memory": 1,
 }
 
 func TestDestructiveRemediesAreTyped(t *testing.T) {

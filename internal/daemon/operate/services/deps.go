@@ -33,6 +33,8 @@ type Deps struct {
 	Points   pointCatalog
 	Reporter reporter
 	Verifier moveVerifier
+
+	Admission api.Admission
 }
 
 type committer interface {

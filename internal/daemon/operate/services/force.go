@@ -27,7 +27,7 @@ const forceGrace = 10 * time.Second
 // off. If the old active still runs, two serve: that is the operator's risk, who has typed that it is off.
 func (b *Handlers) Force(ctx context.Context, r api.ForceRequest, p api.Progress) (*api.Outcome, error) {
 	if c := b.Cluster.Snapshot(); c.Err() == nil && !c.Joined() {
-		return nil, api.StateNotCurrent()
+		return nil, admit.NotJoined(c)
 	}
 	if err := b.Commits.HeldHere("force", r.Service); err != nil {
 		return nil, err
@@ -50,6 +50,7 @@ func (b *Handlers) Force(ctx context.Context, r api.ForceRequest, p api.Progress
 	}
 	plan := forcePlan(&r, old, forceRisk(c.State(), s, cmd.To.Node, time.Now()), inv)
 	if r.Plan {
+		plan.Warnings = append(plan.Warnings, b.newerReplica(ctx, &r, old, inv)...)
 		return &api.Outcome{Service: r.Service, Plan: b.Commits.Based(plan)}, nil
 	}
 	if cmd.Off && !r.AcceptLoss {
@@ -97,7 +98,7 @@ func riskHasGrown(accepted, now api.Risk) bool {
 	return accepted != (api.Risk{}) && (now.Operations > accepted.Operations || now.Unknown && !accepted.Unknown)
 }
 
-// forcePlan states what a forced grant loses, and names a newer replica. old is the node that holds the
+// forcePlan states what a forced grant loses. old is the node that holds the
 // service, if any. logged is what the log alone can say.
 func forcePlan(r *api.ForceRequest, old string, logged api.Risk, inv loss.Inventory) *api.Plan {
 	plan := &api.Plan{Order: fmt.Sprintf("forced failover of %s to %s", r.Service, r.To), OutageMs: api.NotKnown, Steps: []api.Step{{N: 1, Of: 1, Text: "promote " + r.To + " to run " + r.Service + " from its current data"}}}
@@ -132,14 +133,20 @@ func forcePlan(r *api.ForceRequest, old string, logged api.Risk, inv loss.Invent
 		plan.Warnings = append(plan.Warnings, "the replica on "+r.To+" may be damaged, because "+target.Distrusted+
 			". The service continues without the data of the other replicas, but they stay unchanged until you discard them")
 	}
-	if k := p.Newer; k != nil {
-		instead := api.OpSiteSwitchover.Command(api.SiteMoveRequest{Service: r.Service, To: k.Site, AcceptLoss: true})
-		if k.Site == p.Target.Site {
-			instead = admit.ForceCommand(r.Service, k.Node, old)
-		}
-		plan.Warnings = append(plan.Warnings, p.NewerNote("run this instead: "+instead.String()))
-	}
 	return plan
+}
+
+// newerReplica warns about a replica that is newer than the target's, and says how to continue from it.
+func (b *Handlers) newerReplica(ctx context.Context, r *api.ForceRequest, old string, inv loss.Inventory) []string {
+	p := inventory.PromotionOf(inv, r.To)
+	if p.Newer == nil {
+		return nil
+	}
+	instead := api.OpSiteSwitchover.Command(api.SiteMoveRequest{Service: r.Service, To: p.Newer.Site, AcceptLoss: true})
+	if p.Newer.Site == p.Target.Site {
+		instead = admit.ForceCommand(r.Service, p.Newer.Node, old)
+	}
+	return []string{p.NewerNote("cancel this command and " + b.Admission.Advise(ctx, instead))}
 }
 
 // forceRisk says what a forced grant may lose. How much that is only the old active could say, and it cannot be asked: the log knows no more than since when

@@ -63,8 +63,9 @@ func TestThePlanOfForceNamesANewerReplica(t *testing.T) {
 		{"an unreachable one", "a", loss.Replica{Site: "lyon", Node: "c"}, "unknown", ""},
 	} {
 		inv := loss.Inventory{Service: "db", Replicas: []loss.Replica{{Site: "paris", Node: "a"}, replica("paris", "b", 50), x.third}}
-		p := forcePlan(&api.ForceRequest{Service: "db", To: "b"}, x.holder, api.Risk{Unknown: true}, inv)
-		notes := strings.Join(p.Warnings, "")
+		r := &api.ForceRequest{Service: "db", To: "b"}
+		p := forcePlan(r, x.holder, api.Risk{Unknown: true}, inv)
+		notes := strings.Join(append(p.Warnings, new(Handlers).newerReplica(t.Context(), r, x.holder, inv)...), "")
 		if p.Risk.Verdict != x.verdict || !strings.HasSuffix(notes, x.instead) || (notes == "") != (x.instead == "") || strings.Join(p.VerifiedOff, "") != x.holder {
 			t.Errorf("%s: %+v", x.name, p)
 		}

@@ -221,14 +221,13 @@ func (b *Handlers) releaseVolume(ctx context.Context, r api.VolumeRequest, p api
 	}
 	file := filepath.Join(b.StateDir, "volumes", r.Service+".json")
 	k, err := disks.Read(file)
-	at, ok := k.Had[r.Volume]
-	if err != nil || !ok {
-		return nil, commit.Refused(what, self+" never had this volume, or has already released it", "specify a node that had the volume with --node NAME")
+	if err != nil {
+		k = disks.Kept{}
 	}
-	if h, err := journal.ReadHeader(disk.OS{}, at.Backing); err == nil && (h.Service != r.Service || h.Volume != r.Volume) {
-		return nil, commit.Refused(what, fmt.Sprintf("its backing directory %s now contains the volume %s/%s", at.Backing, h.Service, h.Volume),
-			"if you have moved the old backing directory, copy the files from its subdirectory tree")
+	if why, do := k.WhyNotRelease(r.Service, r.Volume, self); why != "" {
+		return nil, commit.Refused(what, why, do)
 	}
+	at := k.Had[r.Volume]
 	to := at.GoesTo(r.Dir)
 	if err := b.checkOutside(what, to); err != nil {
 		return nil, err

@@ -28,6 +28,8 @@ type Deps struct {
 	Points   pointCatalog
 	Sites    otherSites
 
+	Admission api.Admission
+
 	DataID func(backing string) (string, error) // the cluster ID that a replica carries
 
 	LocalSpec func(cluster.ServiceSpec) cluster.ServiceSpec // redirects directories in simulated time; may be nil

@@ -58,7 +58,7 @@ func (b *Handlers) whereRemovedVolumesAre(service string) (text string) {
 	d, _ := status.DataOf(b.Cluster.Snapshot(), service)
 	k, _ := disks.Read(filepath.Join(b.StateDir, "volumes", service+".json")) // without a record, no removed volume is known
 	for _, name := range slices.Sorted(maps.Keys(k.Had)) {
-		if !k.Had[name].Adopted && !slices.Contains(cluster.VolumeNames(d.Spec.Volumes), name) {
+		if why, _ := k.WhyNotRelease(service, name, b.Self); why == "" && !k.Had[name].Adopted && !slices.Contains(cluster.VolumeNames(d.Spec.Volumes), name) {
 			text += fmt.Sprintf(". The removed volume %s is not mounted: keep its files with hanode volume release %s/%[1]s --to DIR on %[3]s", name, service, b.Self)
 		}
 	}
@@ -94,14 +94,14 @@ func (x *rebuild) resync(ctx context.Context, copies local.Copies, out *api.Volu
 	answer := loss.Assess(x.inv, act)
 	if x.whyHeld == "" && (answer.Safe() || !x.discards() || !x.own.Reachable) {
 		out.Text = append(out.Text, "the replica on "+x.Self+" is fully compared with that of the active node; only the differences are transferred")
-		return func() error { return copies.CompareAnew(ctx) }, x.check(answer, true, out)
+		return func() error { return copies.CompareAnew(ctx) }, x.check(ctx, answer, true, out)
 	}
 	out.Text = append(out.Text, "the replica on "+x.Self+" is released, and is overwritten with the active node's data as soon as it connects")
-	if err := x.check(answer, false, out); err != nil {
+	if err := x.check(ctx, answer, false, out); err != nil {
 		return nil, err
 	}
 	if !x.discards() {
-		if err := x.refuse(out, x.whyHeld, x.advice()+". To overwrite this replica instead, repeat the command with --discard "+x.r.Service); err != nil {
+		if err := x.refuse(out, x.whyHeld, x.advice(ctx)+". To overwrite this replica instead, repeat the command with --discard "+x.r.Service); err != nil {
 			return nil, err
 		}
 	}
@@ -116,18 +116,21 @@ func (x *rebuild) resync(ctx context.Context, copies local.Copies, out *api.Volu
 }
 
 // mayDelete decides whether "volume replace" may delete this replica.
-func (x *rebuild) mayDelete(out *api.VolumeAnswer) error {
+func (x *rebuild) mayDelete(ctx context.Context, out *api.VolumeAnswer) error {
 	if x.Sites.RolledBack(x.r.Service) != "" {
-		return api.Refusal(x.what+" refused", x.whyHeld, x.advice()).Offer("to overwrite this replica instead,",
+		return api.Refusal(x.what+" refused", x.whyHeld, x.advice(ctx)).Offer("to overwrite this replica instead,",
 			api.OpVolume.Command(api.VolumeRequest{Order: api.Order{Discard: []string{x.r.Service}}, Action: api.VolumeResync, Service: x.r.Service, Node: x.Self}))
 	}
-	return x.check(loss.Assess(x.inv, loss.Action{Kind: loss.Delete, Nodes: []string{x.Self}}), true, out)
+	return x.check(ctx, loss.Assess(x.inv, loss.Action{Kind: loss.Delete, Nodes: []string{x.Self}}), true, out)
 }
 
 // check states the rule's answer, and refuses what would lose data that the command does not name.
 // needsActive also refuses to give up a usable replica while no active can rebuild it.
-func (x *rebuild) check(answer loss.Answer, needsActive bool, out *api.VolumeAnswer) error {
-	guard := inventory.Guard{What: x.what, Remedy: x.advice(), Answers: []loss.Answer{answer}}
+func (x *rebuild) check(ctx context.Context, answer loss.Answer, needsActive bool, out *api.VolumeAnswer) error {
+	guard := inventory.Guard{What: x.what, Answers: []loss.Answer{answer}}
+	if !answer.Safe() && !x.discards() { // the advice may take a dry run at the other site
+		guard.Remedy = x.advice(ctx)
+	}
 	plan := guard.Fill(new(api.Plan), x.r.Order)
 	if answer.Safe() && x.own.Usable() { // equal histories do not prove that the other replica's files are intact
 		plan.Risk.Verdict, plan.Risk.Unknown = api.RiskUnknown, true
@@ -143,7 +146,7 @@ func (x *rebuild) check(answer loss.Answer, needsActive bool, out *api.VolumeAns
 		return err
 	}
 	if needsActive && x.active == nil && x.own.Usable() && !x.discards() {
-		return x.refuse(out, "no reachable node is running "+x.r.Service+", so this replica would not be rebuilt", x.advice())
+		return x.refuse(out, "no reachable node is running "+x.r.Service+", so this replica would not be rebuilt", x.advice(ctx))
 	}
 	return nil
 }
@@ -160,7 +163,7 @@ func (x *rebuild) refuse(out *api.VolumeAnswer, why, do string) error {
 }
 
 // advice is the way forward that keeps this replica's data.
-func (x *rebuild) advice() string {
+func (x *rebuild) advice(ctx context.Context) string {
 	service := x.r.Service
 	otherSiteAnswers := slices.ContainsFunc(x.inv.Replicas, func(k loss.Replica) bool { return k.Site != x.own.Site && (k.Reachable || k.Why != "") })
 	// A site switchover prefers a replica that follows the active node.
@@ -172,7 +175,7 @@ func (x *rebuild) advice() string {
 	case x.active != nil && (x.active.Site == x.own.Site || neighborFollows):
 		return "to keep its files, first copy them from the volume's read-only mount on " + x.Self + x.unmounted
 	case x.Commits.HeldHere("", service) != nil && otherSiteAnswers:
-		return "to continue from this replica, run " + api.OpSiteSwitchover.Command(api.SiteMoveRequest{Service: service, To: x.own.Site, AcceptLoss: true}).String()
+		return "to continue from this replica, " + x.Admission.Advise(ctx, api.OpSiteSwitchover.Command(api.SiteMoveRequest{Service: service, To: x.own.Site, AcceptLoss: true}))
 	}
 	return "repeat the command when " + service + " is running on a reachable node (hanode status shows how to start it)"
 }

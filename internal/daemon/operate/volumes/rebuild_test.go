@@ -16,7 +16,7 @@ func TestASiteSwitchoverIsNotOfferedWhereItWouldUseAnotherReplica(t *testing.T) 
 	}
 	x := &rebuild{Handlers: &Handlers{Deps{Self: "b"}}, r: &api.VolumeRequest{Service: "db"}, inv: loss.Inventory{Replicas: replicas},
 		own: replicas[0], active: &replicas[2], whyHeld: "it has writes of its own"}
-	if got := x.advice(); !strings.Contains(got, "copy them from the volume's read-only mount on b") {
+	if got := x.advice(t.Context()); !strings.Contains(got, "copy them from the volume's read-only mount on b") {
 		t.Error(got)
 	}
 }

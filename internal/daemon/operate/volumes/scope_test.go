@@ -40,6 +40,8 @@ func TestDirectoriesOfOtherVolumesAreLeftAlone(t *testing.T) {
 	}
 	try := action(t, api.VolumeRelease, db(files), keeps(disks.Kept{Had: map[string]disks.Place{"logs": {Path: "$DIR/logs", Backing: "$DIR/logs.back"}}}))
 	try("release of a reused directory", request{Volume: "logs"}, `refused~now contains the volume db/wal`, header("wal"))
+	action(t, api.VolumeResync, outOfSync, protected)("no advice to release a reused directory", request{}, `refused~read-only mount | !refused~volume release`,
+		keeps(disks.Kept{Had: map[string]disks.Place{"logs": {Backing: "$DIR/logs.back"}}}), header("wal"))
 	try("release into a replica", request{Volume: "logs", Dir: "$DIR/data.back/tree/x"}, `refused~overlaps`)
 	try("adoption around a replica", request{Action: api.VolumeAdopt, Volume: "new", Dir: "$DIR"}, `refused~overlaps`)
 	try("adoption that would orphan a replica", request{Action: api.VolumeAdopt, Volume: "logs", Dir: "$DIR/x"}, `refused~release db/logs`, header("logs"))

@@ -278,7 +278,7 @@ func (b *Handlers) volumeOrder(ctx context.Context, r *api.VolumeRequest, d *sta
 			out.Risk = &risk
 		} else {
 			out.Text = append(out.Text, "the replica on "+d.Self+" is deleted ("+strings.Join(here, ", ")+") and rebuilt from the active node")
-			if err := b.examine(ctx, r, s.Copies()).mayDelete(out); err != nil {
+			if err := b.examine(ctx, r, s.Copies()).mayDelete(ctx, out); err != nil {
 				return err
 			}
 		}
