@@ -428,6 +428,9 @@ func (t *Tracker) attribute(s *api.Status, v *api.Service, k *known, clients api
 		return
 	case v.State == api.StateHeld || Overdue(v) || !k.downSince.IsZero() && now.Sub(k.downSince) >= downAfter:
 		since = cmp.Or(k.unserved, now)
+		if r = t.recent(api.CauseNode, node, since, downAfter); r != nil && r.Restarted && r.AckedBy == "" && r.Digest == nil && failedOn(s, v) == "" {
+			break // its node restarted too quickly to be seen as unreachable
+		}
 		r = t.serviceIncident(v.Name, failedOn(s, v), since, now)
 		r.noteFailure(v.Name, failedOn(s, v), since)
 		r.Slow = (r.Slow || len(r.Services) == 0) && (Overdue(v) || v.State == api.StateMoving)

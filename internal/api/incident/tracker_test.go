@@ -535,3 +535,14 @@ func TestAStartThatDoesNotLastIsNoRecovery(t *testing.T) {
 	w.pass(8 * time.Second)
 	equal(t, "recoveries after a start that lasts", strings.Count(fmt.Sprint(w.only().Timeline), "serving clients"), 1)
 }
+
+func TestAnOutageAfterAQuickRebootBelongsToThatNode(t *testing.T) {
+	for rebooted, incidents := range map[string]int{"a": 1, "b": 2} {
+		w := newWorld(t, "w", 1)
+		w.runs[rebooted]++ // between two samples
+		w.status.Services[0].Active = ""
+		w.failFor(18 * time.Second)
+		equal(t, "incidents after a reboot of "+rebooted, len(w.all()), incidents)
+		contains(t, w.all()[0].Summary, "s1 is still down.")
+	}
+}

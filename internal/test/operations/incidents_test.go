@@ -142,3 +142,12 @@ func TestIncidentOnlyIfAnUnannouncedRestartIsNoUpgrade(t *testing.T) {
 		answers(e, e.a, api.OpIncidents, ownIncidents, "title~Witness w restarted")
 	})
 }
+
+func TestIncidentOfAQuickRebootIncludesItsOutage(t *testing.T) {
+	scenario(t, steps{db(withVolume), do(api.OpDrain, api.MemberRequest{Name: "b"})}, func(e *env) {
+		time.Sleep(10 * time.Second)
+		e.damage(func() { write("newest")(e) }, e.a)
+		time.Sleep(15 * time.Second)
+		answers(e, e.b, api.OpIncidents, api.IncidentQuery{}, "title~a restarted", "summary~db is still down", "!cause=service")
+	})
+}
