@@ -348,7 +348,18 @@ func (r *reading) unreviewed() *api.Headline {
 }
 
 func (r *reading) critical() *api.Headline { return r.alarmOf(r.Alarms, alarm.Crit) }
-func (r *reading) warning() *api.Headline  { return r.alarmOf(r.Alarms, alarm.Warn) }
+
+// warning ranks writes that a service is missing first, then other alarms about services, and then those about members.
+func (r *reading) warning() *api.Headline {
+	among := func(keep func(a api.Alarm) bool) *api.Headline {
+		return r.alarmOf(slices.DeleteFunc(slices.Clone(r.Alarms), func(a api.Alarm) bool { return !keep(a) }), alarm.Warn)
+	}
+	aboutService := func(a api.Alarm) bool {
+		name, _, _ := strings.Cut(a.Object, "/")
+		return r.Service(name) != nil
+	}
+	return cmp.Or(among(func(a api.Alarm) bool { return a.Code == alarm.Divergent.Code }), among(aboutService), r.alarmOf(r.Alarms, alarm.Warn))
+}
 
 // replicaFaults complete the titles of the alarms that a node raises about its own replica.
 var replicaFaults = map[string]string{alarm.DiskFailed.Code: "has failed", alarm.ReplicaHeld.Code: "is held"}

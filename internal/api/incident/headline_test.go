@@ -118,6 +118,14 @@ func TestAnEndedIncidentNeverOutranksAPresentRisk(t *testing.T) {
 			raise("volume", "crit")(s)
 			s.Members[0].State = api.MemberSilent
 		},
+		"The alarm divergent is active for s1.": func(s *api.Status) {
+			raise("check-warning", "warn")(s)
+			raise("divergent", "warn")(s)
+		},
+		"The alarm check-warning is active for s1.": func(s *api.Status) {
+			s.Alarms = append(s.Alarms, api.Alarm{Code: "slow-log", Severity: "warn", Object: "a"})
+			raise("check-warning", "warn")(s)
+		},
 		"A replica of s1 is not in sync.": func(s *api.Status) { // the pause of another service does not explain that
 			degrade(api.ReasonStandbyBehind)(s)
 			s.Services[1].Protection, s.Services[1].PausedUntil = api.Degraded, s.At
