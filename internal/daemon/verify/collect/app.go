@@ -31,6 +31,8 @@ type app struct {
 	binds    []netip.Addr
 	read     int   // files
 	err      error // the configuration is incomplete
+
+	replicated string // PostgreSQL: a part of the configuration that is in a volume
 }
 
 var packs = map[string]func(*app){verify.Postgres: (*app).postgres, verify.MariaDB: (*app).mariadb, verify.Redis: (*app).redis, verify.Nginx: (*app).nginx,
@@ -212,15 +214,15 @@ func (a *app) socketDirs(dirs ...string) {
 	}
 }
 
-// test runs the application's own configuration test, as the user of the process.
-func (a *app) test(argv ...string) {
+// test runs the application's own configuration test, as the user of the process, and returns its output.
+func (a *app) test(argv ...string) (output string) {
 	if argv[0] == "" {
 		a.out.Rejected.Why = "the configuration test of " + a.out.Kind + " is not installed"
-		return
+		return ""
 	}
 	if a.process.EnvFile != "" || a.process.Systemd != "" || a.volumeOf(a.resolve(argv[0])) != nil {
 		a.out.Rejected.Why = "the configuration test would not have the environment of the process"
-		return
+		return ""
 	}
 	cmd := Command{Argv: argv, Dir: a.process.Dir, Account: cluster.Account{User: a.process.User, Group: a.process.Group}, Groups: a.process.Groups}
 	if a.volumeOf(a.resolve(cmd.Dir)) != nil {
@@ -236,6 +238,7 @@ func (a *app) test(argv ...string) {
 		})
 		a.out.Rejected.Value = firstLine(strings.Join(lines, "\n") + fmt.Sprintf("\nexit status %d", exit.Code))
 	}
+	return exit.Output
 }
 
 // uncomment removes a comment from the end of a line.

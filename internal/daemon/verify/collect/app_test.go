@@ -1,7 +1,10 @@
 package collect
 
 import (
+	"context"
 	"fmt"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -51,6 +54,35 @@ func TestTheConfigurationOfPostgreSQLIsRead(t *testing.T) {
 		{start, "PIDReused?has no line", pid + "=7", "/proc/7/status"},
 	})
 	wantApps(t, verify.Exit{}, [][]string{{start, "Versions?prints no version", "/pg/PG_VERSION=15"}})
+}
+
+func TestPostgreSQLTestsItsConfiguration(t *testing.T) {
+	installed, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
+	if len(installed) == 0 {
+		t.Skip("PostgreSQL is not installed")
+	}
+	const conf, auto = "/etc/postgresql.conf=data_directory='@/vol'\n", "/backing/tree/postgresql.auto.conf="
+	for _, c := range [][]string{
+		{"-D etc", "Rejected=", conf + "ssl=on\nshared_preload_libraries=none\nnone.x=1\nexternal_pid_file='@/pid'", "/vol/postgresql.auto.conf=must not be read"},
+		{"-D vol -c config_file=etc/postgresql.conf", "Rejected=", conf},
+		{"-D etc", `Rejected=unrecognized configuration parameter "typo" in file "@/etc/postgresql.conf" line 2`, conf + "typo=1"},
+		{"-D etc -c typo=1", `Rejected=unrecognized configuration parameter "typo"`, conf},
+		{"-D etc", `Rejected=invalid value for parameter "work_mem": "x"`, conf + "log_min_messages=panic\ninclude more", "/etc/more=work_mem=x"},
+		{"-D etc", "Rejected?inconclusive", conf + "work_mem=x", auto + "work_mem = '4MB'"},
+		{"-D etc", "Rejected?does not exist", conf + "include more"},
+		{"-D etc", "Rejected?is in a volume", conf + "include_dir '@/vol/d'"},
+		{"-D vol", "Rejected?is in a volume", "/backing/tree/postgresql.conf"},
+	} {
+		n := nodeWith(t, c[2:]...)
+		n.Run = func(ctx context.Context, c Command) (verify.Exit, error) {
+			cmd := exec.CommandContext(ctx, installed[0], c.Argv[1:]...)
+			out, _ := cmd.CombinedOutput()
+			return verify.Exit{Code: cmd.ProcessState.ExitCode(), Output: string(out)}, nil
+		}
+		if n.want(n.appFacts("postgres "+c[0], cluster.ProcessSpec{Dir: n.Root}), c[1]); n.exists("/pid") {
+			t.Error("the test has written a PID file")
+		}
+	}
 }
 
 func TestTheConfigurationsOfMariaDBAndRedisAreRead(t *testing.T) {

@@ -45,6 +45,10 @@ func postgres(b *bed) {
 	b.mkdir("run")
 }
 
+func postgresRejects(why string) func(*bed) {
+	return appended("bin/postgres", `[ "$1" != -C ] || { echo 'LOG:  `+why+`'; exit 1; }`)
+}
+
 // tool installs a configuration test on both nodes.
 func tool(name string) func(*bed) {
 	return func(b *bed) { b.script("a/usr/bin/"+name, rejectsBogus); b.script("b/usr/bin/"+name, rejectsBogus) }
@@ -86,6 +90,8 @@ var appFaults = []fault{
 	planted("postgres.data-replicated", fail, func(b *bed) { b.must(os.Symlink(b.dir+"/work", b.dir+"/backing/tree/pg/pg_wal")) }, postgres),
 	planted("postgres.data-replicated", fail, func(b *bed) { b.must(os.Symlink(b.dir+"/work", b.mkdir("backing/tree/pg/pg_tblspc")+"/16384")) }, postgres),
 	planted("postgres.version", refuse, func(b *bed) { b.script("bin/postgres", "echo 'postgres (PostgreSQL) 16.1'") }, postgres),
+	planted("postgres.config", refuse, postgresRejects("syntax error"), postgres, func(b *bed) { b.sv.Hooks[0].At = "before-start" }),
+	planted("postgres.config", warn, postgresRejects("could not open"), postgres, func(b *bed) { b.sv.Hooks[0].At = "before-start" }),
 	planted("postgres.data-mode", fail, func(b *bed) { b.chmod("backing/tree/pg", 0o755) }, postgres),
 	planted("postgres.stale-pid", warn, func(b *bed) { b.sv.Hooks = nil }, postgres, sys("/proc/77/status", "Uid:\t0\t0\t0\t0"), func(b *bed) { b.sv.Hooks[0].At = "before-start" }),
 	planted("postgres.stale-pid", fail, func(b *bed) { b.sv.Hooks = nil }, postgres, sys("/proc/77/status", "Uid:\t4242\t4242"), func(b *bed) { b.sv.Hooks[0].At = "before-start" }),

@@ -37,6 +37,7 @@ func (a *app) postgres() {
 	if dir == "" && overrides["config_file"] == "" {
 		a.err = errors.New("the command line does not name the data directory of PostgreSQL")
 		a.out.Versions.Why, a.out.DataMode.Why, a.out.PIDReused.Why = a.err.Error(), a.err.Error(), a.err.Error()
+		a.out.Rejected.Why = a.err.Error()
 		return
 	}
 	dir = absolute(a.process.Dir, dir)
@@ -44,6 +45,7 @@ func (a *app) postgres() {
 	a.set["listen_addresses"] = "localhost"
 	a.postgresFile(a.out.Config, true)
 	data := absolute(a.process.Dir, cmp.Or(overrides["data_directory"], a.set["data_directory"], dir))
+	a.testPostgres(data)
 	a.postgresFile(data+"/postgresql.auto.conf", false)
 	for key, value := range overrides {
 		a.set[key] = value
@@ -73,6 +75,55 @@ func (a *app) postgres() {
 	a.out.Versions, a.out.DataMode, a.out.PIDReused = verify.Of(a.postgresVersions(stored)), verify.Of(modeOf(stored)), verify.Of(a.reusedPID(stored))
 }
 
+func (a *app) noteReplicated(path string) {
+	if a.volumeOf(path) != nil || a.volumeOf(a.resolve(filepath.Dir(path))) != nil || a.volumeOf(a.resolve(path)) != nil {
+		a.replicated = cmp.Or(a.replicated, path)
+	}
+}
+
+var postgresError = lazyregexp.New(`(?:LOG:  |FATAL:  |^postgres: |^postmaster: )(.+)`)
+
+// testPostgres runs postgres -C, which parses the configuration, prints one setting and exits. For config_file, it writes
+// nothing, loads no library, and reads only postgresql.auto.conf from the data directory, which need not exist.
+func (a *app) testPostgres(data string) {
+	switch {
+	case a.replicated != "":
+		a.out.Rejected.Why = a.replicated + " is in a volume, where the configuration test cannot read it on a standby"
+		return
+	case len(a.missing) > 0:
+		a.out.Rejected.Why = a.missing[0] + " does not exist"
+		return
+	}
+	// The server may start although the test rejects these settings. The first depends on the limits of the process.
+	undecided := []string{"max_stack_depth"}
+	if data = a.resolve(data); a.volumeOf(data) != nil {
+		overrides, _ := readFile(a.stored(data + "/postgresql.auto.conf")) // it is optional
+		for _, line := range codeLines(overrides) {
+			key, _, _ := strings.Cut(line, "=")
+			undecided = append(undecided, strings.TrimSpace(key))
+		}
+		data = "/nonexistent"
+	}
+	output := a.test(slices.Concat([]string{a.argv[0], "-C", "config_file"}, a.argv[1:], []string{"-D", filepath.Dir(a.out.Config),
+		"--config_file=" + a.out.Config, "--data_directory=" + data,
+		"--lc_messages=C", "--log_destination=stderr", "--log_min_messages=log", "--log_error_verbosity=terse"})...)
+	if a.out.Rejected.Value == "" {
+		return
+	}
+	why := a.out.Rejected.Value
+	for line := range strings.SplitSeq(output, "\n") {
+		switch m := postgresError.FindStringSubmatch(line); {
+		case m == nil, strings.HasPrefix(m[1], "skipping missing"), strings.HasSuffix(m[1], "contains errors"):
+		case slices.ContainsFunc(undecided, func(key string) bool { return strings.Contains(m[1], `parameter "`+key+`"`) }):
+			why = firstLine(m[1])
+		default:
+			a.out.Rejected.Value = firstLine(m[1])
+			return
+		}
+	}
+	a.out.Rejected = verify.Of("", errors.New("the configuration test is inconclusive: "+why))
+}
+
 // postgresRules reads pg_hba.conf or pg_ident.conf, with the files that it includes by a directive or as @FILE.
 func (a *app) postgresRules(path string) {
 	for _, line := range a.accessRules(path) {
@@ -96,6 +147,7 @@ func splitList(text string) []string {
 }
 
 func (a *app) postgresFile(path string, required bool) {
+	a.noteReplicated(path)
 	for _, line := range a.load(path, required) {
 		line = uncomment(line, "#")
 		at := strings.IndexAny(line, " \t=")
@@ -108,6 +160,7 @@ func (a *app) postgresFile(path string, required bool) {
 		case "include_dir":
 			dir := absolute(filepath.Dir(path), value)
 			a.require(dir)
+			a.noteReplicated(dir)
 			for _, p := range a.matching(dir + "/*.conf") {
 				a.postgresFile(p, true)
 			}
