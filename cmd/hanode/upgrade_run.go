@@ -411,7 +411,7 @@ func unready(st *api.Status, skipVerify bool) ssh.Trouble {
 		standbyReady := s.StandbyState == "ready" || s.StandbyState == "in-sync"
 		why, reasons := s.State, s.ReasonsWithinSite()
 		harmless := func(r string) bool { // each move verifies its target
-			return r == api.ReasonDiskFull || r == api.ReasonVerifyPending || skipVerify && slices.Contains(api.StandbyDoubts, r)
+			return r == api.ReasonDiskFull || r == api.ReasonVerifyPending || r == api.ReasonCheckNotRun || skipVerify && slices.Contains(api.StandbyDoubts, r)
 		}
 		if slices.ContainsFunc(reasons, harmless) {
 			if reasons = slices.DeleteFunc(reasons, harmless); len(reasons) == 0 && s.State == api.StateActive && standbyReady {

@@ -3,6 +3,9 @@ package api
 // ReasonCheckFailed is the reason for which a service is not protected if a check fails without causing a restart or a move.
 const ReasonCheckFailed = "check-failed"
 
+// ReasonCheckNotRun is the reason for which a service is not protected if none of its checks can run on the active node.
+const ReasonCheckNotRun = "check-not-run"
+
 // These reasons describe a standby that reports itself as ready.
 const (
 	ReasonStartFailed = "start-failed" // the service failed there at its last start or in a drill

@@ -215,7 +215,7 @@ func serviceRow(s *api.Status, v *api.Service) []cell {
 	switch outlook := v.EffectiveOutlook(); {
 	case outlook.IsDown():
 		fate.style = red
-	case outlook == api.OutlookFailover && !slices.ContainsFunc(v.ProtectionReasons, func(r string) bool { return slices.Contains(api.StandbyDoubts, r) }):
+	case outlook == api.OutlookFailover && !slices.ContainsFunc(v.ProtectionReasons, func(r string) bool { return r == api.ReasonCheckFailed || slices.Contains(api.StandbyDoubts, r) }):
 		fate.style = green
 	}
 	r := health.Of(s, v)
@@ -485,6 +485,8 @@ func reasonText(r string, v *api.Service) string {
 		return "quorum-at-risk: a failover may fail because a member cannot vote or connect. See hanode alarm list"
 	case api.ReasonCheckFailed:
 		return "check-failed: a check is failing, so clients may not be served. See hanode alarm list"
+	case api.ReasonCheckNotRun:
+		return "check-not-run: no check can run, so it is unknown whether clients are served. See hanode alarm list"
 	case api.ReasonStartFailed:
 		return "start-failed: the last start or drill failed on " + clean(v.Standby)
 	case api.ReasonCheckPaused:

@@ -132,6 +132,7 @@ func awaited(s *api.Status, v *api.Service) *api.Service {
 type tally struct {
 	served, unknown, stopped []string
 	full                     []string // those of served whose writes fail for lack of space
+	unchecked                []string // those of served of which no check can run
 	down                     []string // failed, held or overdue
 	remote                   []string // those of down that the other site may have taken over
 	recovering               []string // those of down that are ready again
@@ -147,6 +148,8 @@ func tallyOf(s *api.Status) (t tally) {
 			t.served = append(t.served, v.Name)
 			if slices.Contains(v.ProtectionReasons, api.ReasonDiskFull) {
 				t.full = append(t.full, v.Name)
+			} else if slices.Contains(v.ProtectionReasons, api.ReasonCheckNotRun) {
+				t.unchecked = append(t.unchecked, v.Name)
 			}
 		case c == api.ClientsNone:
 			t.stopped = append(t.stopped, v.Name)
@@ -215,6 +218,7 @@ func (t *tally) impact() string {
 	}
 	say(t.starting, "not serving clients yet.")
 	say(t.full, "running, but writes are failing.")
-	say(slices.DeleteFunc(slices.Clone(t.served), func(name string) bool { return slices.Contains(t.full, name) }), "serving clients.")
+	say(t.unchecked, "running, but no check confirms that clients are served.")
+	say(slices.DeleteFunc(slices.Clone(t.served), func(name string) bool { return slices.Contains(t.full, name) || slices.Contains(t.unchecked, name) }), "serving clients.")
 	return sentences(out...)
 }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/agent"
+	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/commit"
@@ -193,6 +195,58 @@ func (m *Mover) PausedChecks(services ...string) (warnings []string) {
 		}
 	}
 	return warnings
+}
+
+// CheckNotes returns a warning for each check of the services that is paused, cannot run, or has never passed.
+func (m *Mover) CheckNotes(ctx context.Context, services ...string) []string {
+	notes, reports := m.PausedChecks(services...), map[string]*api.Status{}
+	for _, name := range services {
+		spec, holder := m.state().Compiled().Service(name), m.env.Snapshot().Tenant(name)
+		if spec == nil || len(spec.Checks) == 0 {
+			continue
+		}
+		for _, node := range spec.Nodes {
+			if node != holder.Name() && !holder.Everywhere {
+				continue
+			}
+			if _, asked := reports[node]; !asked {
+				reports[node] = m.reportOf(ctx, node)
+			}
+			for _, note := range checkNotes(reports[node], name) {
+				if !slices.Contains(notes, note) {
+					notes = append(notes, note)
+				}
+			}
+		}
+	}
+	return notes
+}
+
+func checkNotes(report *api.Status, service string) (notes []string) {
+	if report == nil || report.Service(service) == nil {
+		return nil
+	}
+	for _, k := range report.Service(service).Checks {
+		for _, a := range report.Alarms {
+			switch {
+			case a.Object != service+"/"+k.Name:
+			case a.Code == alarm.CheckNotRun.Code && agent.State(k.State) == agent.StateUnknown:
+				notes = append(notes, fmt.Sprintf("the check %s of %s cannot run, so it cannot confirm that clients are served", k.Name, service))
+			case a.Code == alarm.CheckFailed.Code && agent.State(k.State) == agent.StateFailed && strings.Contains(a.Text, "never passed"):
+				notes = append(notes, fmt.Sprintf("the changed check %s of %s has never passed, so the next start may fail", k.Name, service))
+			}
+		}
+	}
+	return notes
+}
+
+// reportOf returns the local status of a node, or nil.
+func (m *Mover) reportOf(ctx context.Context, node string) *api.Status {
+	if node != m.self {
+		return m.Ops.StatusOf(ctx, node)
+	}
+	st, _ := m.env.Status(ctx, api.StatusQuery{Local: true}) // nil after an error
+	return st
 }
 
 // WithNotes appends notes to the text of an outcome.

@@ -21,6 +21,8 @@ const (
 	rollbackOf   = "rollback of " // begins the reason of a rollback
 	// alarmsWithin is how long the nodes may take to clear their alarms about a service that has recovered.
 	alarmsWithin = 3 * time.Second
+	// recoversWithin is how long a service may still be reported as failed after a rollback has repaired it.
+	recoversWithin = 10 * time.Second
 )
 
 // Confirm waits until the services of a change serve clients, and returns notes on what it could not confirm. It rolls
@@ -37,12 +39,12 @@ func (c *Change) Confirm(ctx context.Context, p api.Progress) (notes []string, _
 	if err := c.confirm(context.WithoutCancel(ctx), p); err != nil {
 		return nil, err
 	}
-	return append(c.caveats(), c.awaitOthers(ctx)...), nil
+	return append(c.caveats(ctx), c.awaitOthers(ctx)...), nil
 }
 
 // caveats lists what the success of a change does not prove.
-func (c *Change) caveats() []string {
-	notes := c.m.PausedChecks(c.services...)
+func (c *Change) caveats(ctx context.Context) []string {
+	notes := c.m.CheckNotes(ctx, c.services...)
 	for _, name := range c.services {
 		if c.Kind != KindApply && claim.ReplicatesItself(c.m.state().Compiled().Service(name)) {
 			notes = append(notes, name+" replicates its own data, so hanode cannot confirm that its last writes reached the new node")
@@ -135,14 +137,14 @@ func (c *Change) confirm(ctx context.Context, p api.Progress) error {
 		return cmp.Or(irreversible, err)
 	}
 	result, explain := "Clients of "+commit.ServiceList(failed)+" are served again", "run hanode explain "+failed[0]
-	switch {
-	case undoErr != nil:
+	if undoErr != nil {
 		cause := api.AsError(undoErr)
 		e.What += " and was not rolled back"
 		result, e.Do = "A rollback is not possible: "+cmp.Or(cause.Why, cause.What), cmp.Or(cause.Do, explain)
-	case c.awaitServed(ctx, c.services, p, nil) != nil:
-		result, e.Do = "The rollback has not restored service yet", explain
-	default:
+	} else if err := c.awaitServed(ctx, c.services, p, nil); err != nil {
+		cause := api.AsError(err)
+		result, e.Do = "The rollback has not restored service: "+cmp.Or(cause.Why, cause.What), cmp.Or(cause.Do, explain)
+	} else {
 		e.What += " and was rolled back"
 		c.m.awaitAlarms(ctx, failed)
 	}
@@ -162,7 +164,7 @@ func (m *Mover) awaitAlarms(ctx context.Context, recovered []string) {
 }
 
 // awaitServed waits until each service serves clients or has been passed to onFailure. If that is nil, it waits for
-// failed services to recover.
+// failed services to recover, and returns an error if one fails again.
 func (c *Change) awaitServed(ctx context.Context, services []string, p api.Progress, onFailure func(s *api.Service, why string)) error {
 	m, pending := c.m, slices.Clone(services)
 	watches := map[string]*settling{}
@@ -179,6 +181,8 @@ func (c *Change) awaitServed(ctx context.Context, services []string, p api.Progr
 			watches[name].tested = false
 		}
 	}
+	began, earlier := m.clock.Now(), m.state()
+	var relapse error
 	resolved := func(s *api.Service) bool {
 		if s == nil || s.State == api.StateStopped && m.policyStop(s.Name) == "" || s.State == api.StateAway {
 			return true // a later command has taken over
@@ -189,8 +193,14 @@ func (c *Change) awaitServed(ctx context.Context, services []string, p api.Progr
 		}
 		w := watches[s.Name]
 		settled := w.over(s, m.clock.Now())
-		if s.State == api.StateActive || onFailure == nil {
+		if s.State == api.StateActive {
 			return w.served.Holds()
+		}
+		if onFailure == nil {
+			if why := c.failedAgain(ctx, s, earlier, settled && m.since(began) > recoversWithin); why != "" {
+				relapse = &api.Error{Code: api.CodeFailed, What: s.Name + " has failed again", Why: why, Do: "run hanode explain " + s.Name}
+			}
+			return false
 		}
 		why := c.failoverSince(s)
 		if why == "" && !settled {
@@ -210,6 +220,8 @@ func (c *Change) awaitServed(ctx context.Context, services []string, p api.Progr
 		before := slices.Clone(pending)
 		pending = slices.DeleteFunc(pending, func(name string) bool { return !c.hasYetToFollow(st, name, before) && resolved(st.Service(name)) })
 		switch waited := m.since(advanced); {
+		case relapse != nil:
+			return relapse
 		case len(pending) == 0:
 			return nil
 		case len(pending) < len(before): // the members of a group start one after the other
@@ -226,6 +238,37 @@ func (c *Change) awaitServed(ctx context.Context, services []string, p api.Progr
 		}
 	}
 	return nil
+}
+
+// failedAgain says why a service has failed since its rollback, or returns "" while it may still recover.
+func (c *Change) failedAgain(ctx context.Context, s *api.Service, atRollback *state.State, settled bool) string {
+	if !slices.Contains(c.services, s.Name) { // see awaitOthers
+		return ""
+	}
+	failovers := 0
+	for _, d := range c.m.state().Decisions {
+		if d.Service == s.Name && d.Kind == KindFailover && d.Cause() == state.CauseGaveUp && atRollback.Decision(d.ID) == nil {
+			if failovers++; failovers > 1 { // the cause of the first may predate the rollback
+				return fmt.Sprintf("%s was not healthy on %s: %s", s.Name, d.From, d.Reason)
+			}
+		}
+	}
+	if !settled {
+		return ""
+	}
+	if s.State == api.StateFailed && s.Active != "" { // the state of an earlier failure lasts throughout a slow start
+		report := c.m.reportOf(ctx, s.Active)
+		if report == nil || report.Service(s.Name) == nil {
+			return ""
+		}
+		there := report.Service(s.Name)
+		exited := slices.ContainsFunc(there.Processes, func(p api.Process) bool { return p.State == "failed" })
+		mayBeStarting := c.spec != nil || s.Outlook == api.OutlookFailsEverywhere
+		if there.Recovering || mayBeStarting && !exited {
+			return ""
+		}
+	}
+	return c.m.whyNotServed(ctx, s)
 }
 
 func summary(e *api.Error) string { return strings.TrimSuffix(e.What+": "+e.Why, ": ") }

@@ -150,7 +150,7 @@ func (m *Mover) ConfirmMoves(ctx context.Context, kind string, r api.MoveRequest
 			}
 		}
 	}
-	out.Text = WithNotes(out.Text, c.caveats()...)
+	out.Text = WithNotes(out.Text, c.caveats(ctx)...)
 	return out, nil
 }
 

@@ -113,7 +113,7 @@ func (c *Change) awaitOthers(ctx context.Context) []string {
 	if err := c.awaitServed(brief, others, nil, nil); err != nil {
 		return []string{api.AsError(err).What}
 	}
-	return nil
+	return c.m.CheckNotes(ctx, others...)
 }
 
 // undoSpec restores the previous spec. Apply also resets the failover limit.

@@ -81,6 +81,7 @@ func (in *inputs) compose() (*api.Status, map[string]*outage) {
 		v := &st.Services[i]
 		in.addRecovery(v)
 		addFailedCheck(v, st.Alarms)
+		addChecksNotRun(v, st.Alarms, in.cluster.State(), in.cluster.Wall())
 		addFullVolume(v, st.Alarms)
 		addDisconnectedActive(v, st.Alarms)
 		if e := in.sites[v.Name]; e != nil && v.Site == e.shared.Holder {

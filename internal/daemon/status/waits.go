@@ -156,9 +156,12 @@ func (b *Reporter) Wait(ctx context.Context, r api.WaitRequest, p api.Progress) 
 		if node := b.restartingNode(ctx, &sv, r.For, st.Cluster.SpecVersion); node != "" {
 			return false, r.Service + " is not running with the current spec on " + node + " yet", nil
 		}
-		if r.For == api.WaitProtected && b.hasFailedCheck(ctx, r.Service) {
+		if r.For != api.WaitProtected {
+			return true, now, nil
+		}
+		if reason := b.checkFault(ctx, r.Service); reason != "" {
 			time.Sleep(waitSurveyEvery)
-			return false, fmt.Sprintf("%s is %s, %s [%s]", r.Service, sv.State, api.Degraded, api.ReasonCheckFailed), nil
+			return false, fmt.Sprintf("%s is %s, %s [%s]", r.Service, sv.State, api.Degraded, reason), nil
 		}
 		return true, now, nil
 	})
@@ -184,13 +187,18 @@ func (b *Reporter) Wait(ctx context.Context, r api.WaitRequest, p api.Progress) 
 	return out, nil
 }
 
-// hasFailedCheck asks the other nodes, because their heartbeats do not carry the alarm check-failed.
-func (b *Reporter) hasFailedCheck(ctx context.Context, service string) bool {
+// checkFault returns the reason for which its checks degrade a service, or "". It asks the other nodes, because heartbeats do not carry their alarms.
+func (b *Reporter) checkFault(ctx context.Context, service string) string {
 	if spec := b.Cluster.Snapshot().State().Compiled().Service(service); spec == nil || len(spec.Checks) == 0 {
-		return false
+		return ""
 	}
 	st, err := b.Status(ctx, api.StatusQuery{})
-	return err != nil || ctx.Err() != nil || st.Service(service) != nil && slices.Contains(st.Service(service).ProtectionReasons, api.ReasonCheckFailed)
+	for _, reason := range []string{api.ReasonCheckFailed, api.ReasonCheckNotRun} {
+		if err != nil || ctx.Err() != nil || st.Service(service) != nil && slices.Contains(st.Service(service).ProtectionReasons, reason) {
+			return reason
+		}
+	}
+	return ""
 }
 
 // waitSurveyEvery is the pause between the surveys of a wait that covers the second site.
@@ -219,7 +227,7 @@ func reached(v *api.Service, goal string) bool {
 // hasInSyncStandby reports whether a service would be protected within its site if it had free space, passed its checks and needed no approval.
 func hasInSyncStandby(v *api.Service) bool {
 	reasons := v.ReasonsWithinSite()
-	unrelated := append([]string{api.ReasonDiskFull, api.ReasonApprovalNeeded, api.ReasonCheckFailed}, api.StandbyDoubts...)
+	unrelated := append([]string{api.ReasonDiskFull, api.ReasonApprovalNeeded, api.ReasonCheckFailed, api.ReasonCheckNotRun}, api.StandbyDoubts...)
 	if v.Outlook == api.OutlookFailover {
 		unrelated = append(unrelated, api.ReasonNoSpareVote) // only the active node has none
 	}

@@ -267,6 +267,7 @@ func TestEveryStateHasACommandThatLeadsOut(t *testing.T) {
 	known["reason start-failed"] = true   // see TestAStandbyOnWhichTheStartFailedIsNoProtection
 	known["reason check-paused"] = true   // see TestAPlannedMoveNeedsAFreshPassOfTheReplicationCheck
 	known["reason check-failed"] = true   // see TestAServiceThatItsStandbyCannotReachIsNotProtected
+	known["reason check-not-run"] = true  // see TestACheckThatCannotRunIsNoEvidence
 	known["reason verify-pending"] = true // see TestAManualVerificationRepeatsAnUnfinishedCheck
 	known["reason verify-failed"] = true  // see TestVerifyFindsFaultsAndRefusesAMove
 	for _, w := range rows {

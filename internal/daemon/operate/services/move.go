@@ -103,7 +103,7 @@ func (b *Handlers) moveOnce(ctx context.Context, kind string, r api.MoveRequest,
 			return nil, err
 		}
 		plan := movePlan(kind, r.Service, m.Holder.Name, m.to.Name, m.leads, forecast.Of(b.History(), r.Service, forecast.Switchover))
-		plan.Warnings = slices.Concat(plan.Warnings, warnings, b.Mover.PausedChecks(r.Service))
+		plan.Warnings = slices.Concat(plan.Warnings, warnings, b.Mover.CheckNotes(ctx, r.Service))
 		if m.fenced {
 			plan.Warnings = append(plan.Warnings, m.Holder.Name+" is powered off if it cannot release the shared resources of "+r.Service+" in time")
 		}

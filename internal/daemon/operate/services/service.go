@@ -70,7 +70,7 @@ func (b *Handlers) awaitAction(ctx context.Context, r api.ServiceRequest, out *a
 			if now.Run == "everywhere" {
 				out.Text = r.Service + " is running on at least one node"
 			}
-			out.Text = moves.WithNotes(out.Text, b.Mover.PausedChecks(r.Service)...)
+			out.Text = moves.WithNotes(out.Text, b.Mover.CheckNotes(ctx, r.Service)...)
 		}
 	default:
 		out.Text = r.Service + " is cleared: its failures and its failover count are reset"
@@ -124,7 +124,7 @@ func (b *Handlers) restart(ctx context.Context, r api.ServiceRequest, p api.Prog
 	if err != nil {
 		return nil, commit.NotYet(err, out.Decision)
 	}
-	notes := append(b.Mover.PausedChecks(r.Service), moves.RestartLoss(b.Cluster.Snapshot().State().Compiled().Service(r.Service))...)
+	notes := append(b.Mover.CheckNotes(ctx, r.Service), moves.RestartLoss(b.Cluster.Snapshot().State().Compiled().Service(r.Service))...)
 	if now.Active != self {
 		notes = append(notes, "the service has since moved to "+now.Active)
 	}
