@@ -212,7 +212,7 @@ func (m *Mover) CheckNotes(ctx context.Context, services ...string) []string {
 			if _, asked := reports[node]; !asked {
 				reports[node] = m.reportOf(ctx, node)
 			}
-			for _, note := range checkNotes(reports[node], name) {
+			for _, note := range checkNotes(reports[node], spec) {
 				if !slices.Contains(notes, note) {
 					notes = append(notes, note)
 				}
@@ -222,17 +222,21 @@ func (m *Mover) CheckNotes(ctx context.Context, services ...string) []string {
 	return notes
 }
 
-func checkNotes(report *api.Status, service string) (notes []string) {
+func checkNotes(report *api.Status, spec *cluster.ServiceSpec) (notes []string) {
+	service := spec.Name
 	if report == nil || report.Service(service) == nil {
 		return nil
 	}
 	for _, k := range report.Service(service).Checks {
+		if !slices.ContainsFunc(spec.Checks, func(c cluster.CheckSpec) bool { return c.Name == k.Name && slices.Contains(c.From, "active") }) {
+			continue // the result is from the node's time as a standby
+		}
 		for _, a := range report.Alarms {
 			switch {
 			case a.Object != service+"/"+k.Name:
 			case a.Code == alarm.CheckNotRun.Code && agent.State(k.State) == agent.StateUnknown:
 				notes = append(notes, fmt.Sprintf("the check %s of %s cannot run, so it cannot confirm that clients are served", k.Name, service))
-			case a.Code == alarm.CheckFailed.Code && agent.State(k.State) == agent.StateFailed && strings.Contains(a.Text, "never passed"):
+			case a.Code == alarm.CheckFailed.Code && agent.State(k.State) == agent.StateFailed:
 				notes = append(notes, fmt.Sprintf("the changed check %s of %s has never passed, so the next start may fail", k.Name, service))
 			}
 		}

@@ -191,7 +191,7 @@ var appChecks = []Check{
 	pack("postgres.config", "postgres -C accepts the configuration files outside the volumes", "correct the configuration on that node", Blocking, func(a *appProcess) Result {
 		// The test needs no volume. A hook may make a file readable, but is unlikely to correct a setting.
 		why := need(a.Subject, a.Rejected)
-		return failIf(why != "", "%s rejects its configuration: %s", a.Kind, why).onlyWarnIf(a.uncertain() && strings.HasPrefix(why, "could not "))
+		return failIf(why != "", "%s rejects its configuration: %s", a.Kind, why).onlyWarnIf(a.uncertain() && a.App.Unreadable)
 	}, Postgres),
 	pack("postgres.data-mode", "The data directory has mode 0700 or 0750", "run chmod 700 on it on the active node; the server does not start otherwise", Advisory, func(a *appProcess) Result {
 		return failIf(need(a.Subject, a.DataMode)&0o027 != 0, "the data directory has mode %04o", a.DataMode.Value)

@@ -216,6 +216,8 @@ type App struct {
 	Versions  Fact[[2]string]         // PostgreSQL: major version of the program and of the data
 	DataMode  Fact[uint32]            // PostgreSQL
 	PIDReused Fact[int]               // PostgreSQL: the PID in postmaster.pid, if another process of its user has it here
+
+	Unreadable bool // PostgreSQL: Rejected is about a file that it could not open
 }
 
 // Volume is one node's replica of a volume.

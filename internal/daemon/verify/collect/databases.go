@@ -117,7 +117,7 @@ func (a *app) testPostgres(data string) {
 		case slices.ContainsFunc(undecided, func(key string) bool { return strings.Contains(m[1], `parameter "`+key+`"`) }):
 			why = firstLine(m[1])
 		default:
-			a.out.Rejected.Value = firstLine(m[1])
+			a.out.Rejected.Value, a.out.Unreadable = firstLine(m[1]), strings.HasPrefix(m[1], "could not ")
 			return
 		}
 	}
