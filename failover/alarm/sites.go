@@ -75,7 +75,7 @@ var (
 		Remedy:  "correct that on the named nodes; hanode verify {object} shows the details",
 		Section: SiteSection,
 		Meaning: "A user, a group or one of the `same_files` differs between the nodes of the two sites, or a node of the second site has failed verification. Planned " +
-			"moves between the sites are refused until this is fixed.",
+			"moves between the sites may be refused until this is fixed.",
 		Action: "Make them identical, or follow the remedy of `hanode verify`."})
 
 	SiteClock = declare(Kind{Code: "site-clock", Severity: Warn,

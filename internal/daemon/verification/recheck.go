@@ -131,11 +131,16 @@ func (v *Verifier) Recheck(ctx context.Context) (pending bool) {
 	if f.Status, err = v.Reporter.Status(ctx, api.StatusQuery{Local: true}); err != nil {
 		return false // the daemon is stopping
 	}
-	var names []string
+	var names, away []string
 	for _, s := range f.Status.Services {
-		if due[s.Name] && (s.State == api.StateAway || s.Active == v.checked[s.Name].active && s.State == api.StateActive) {
+		if due[s.Name] && s.State == api.StateAway {
+			away = append(away, s.Name)
+		} else if due[s.Name] && s.Active == v.checked[s.Name].active && s.State == api.StateActive {
 			names = append(names, s.Name)
 		}
+	}
+	if len(names) == 0 { // they get their own round, so that the other results do not wait for the WAN link
+		names = away
 	}
 	if len(names) == 0 {
 		return true

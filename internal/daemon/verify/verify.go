@@ -207,7 +207,7 @@ func (c *Check) evaluate(facts *Facts) api.VerifyCheck {
 	for _, s := range subjects {
 		f := c.finding(s)
 		found = append(found, f)
-		if f.State == api.VerifyFail && s.Here != nil && s.Here.Active && s.State.State == api.StateActive {
+		if f.State == api.VerifyFail && s.Here != nil && s.Here.Active && (s.State.State == api.StateActive || s.State.OwnerState == api.StateActive) {
 			runsDespiteIt[f.Service] = true
 		}
 	}

@@ -141,6 +141,18 @@ func TestTheSecondSiteIsVerified(t *testing.T) {
 	})
 }
 
+func TestAFindingThatTheActiveNodeSharesDoesNotDegradeTheSecondSite(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		app := filepath.Join(w.TempDir(), "app")
+		w.Must(os.WriteFile(app, []byte("#!/bin/missing\n"), 0o755))
+		s := startTwoSites(w, "c")
+		s.on["a"].Apply(strings.ReplaceAll(twoSiteSpec(w, "", ""), "/bin/true", app))
+		if time.Sleep(30 * time.Second); s.on["a"].Service("db").Remote.State != api.RemoteInSync {
+			w.Errorf("%+v", s.on["a"].Service("db").Remote)
+		}
+	})
+}
+
 func TestANewFaultOnBothNodesEndsProtection(t *testing.T) {
 	bubble.Run(t, func(w *bubble.World) {
 		app := filepath.Join(w.TempDir(), "app")
