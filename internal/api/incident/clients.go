@@ -17,7 +17,7 @@ func ClientsOf(s *api.Status, v *api.Service) api.Clients {
 		return clientsAtOtherSite(v)
 	case v.State == api.StateStopped || v.State == api.StateStopping:
 		return api.ClientsNone
-	case s.Cluster.NotAdmitted != "" || partitioned(s, s.Node, v.Active): // what this node knows may be out of date
+	case s.Cluster.NotAdmitted != "" || awaitsState(*v) || partitioned(s, s.Node, v.Active): // what this node knows may be out of date
 		return api.ClientsUnknown
 	case v.State == api.StateActive && v.Protection != api.Down:
 		return api.ClientsServed
@@ -25,6 +25,11 @@ func ClientsOf(s *api.Status, v *api.Service) api.Clients {
 		return api.ClientsUnknown
 	}
 	return api.ClientsDown
+}
+
+// awaitsState reports whether a daemon that has just started knows only that a service exists.
+func awaitsState(v api.Service) bool {
+	return v.Protection == api.ProtectionUnknown && v.State == api.StateStarting
 }
 
 // mayServeAlone reports whether the service is pinned to an unreachable node, which needs no quorum to serve it.

@@ -165,7 +165,7 @@ func (t *Tracker) Observe(s *api.Status, runs map[string]uint64) {
 	}
 	t.observeCauses(s)
 	t.observeRestarts(s, runs)
-	if s.Cluster.NotAdmitted == "" {
+	if s.Cluster.NotAdmitted == "" && !slices.ContainsFunc(s.Services, awaitsState) {
 		t.observeServices(s)
 		t.noteEnabled(s)
 	}

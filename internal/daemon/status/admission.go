@@ -12,6 +12,9 @@ import (
 // connectsWithin is how long a daemon that has just started may take to receive heartbeats from a quorum.
 const connectsWithin = 2 * time.Second
 
+// electsWithin is how long it may then take to find a leader. Heartbeats can arrive although Raft does not work.
+const electsWithin = 10 * time.Second
+
 // reportService is what this node reports about a service to operators, to the metrics and to the other site.
 // Until the daemon is admitted, its state may be from any point in the log's history. lastMove may be nil.
 func reportService(c *snapshot.Detail, view *plan.View, s *state.Service, lastMove *state.Decision) api.Service {
@@ -25,11 +28,12 @@ func reportService(c *snapshot.Detail, view *plan.View, s *state.Service, lastMo
 			out.PinnedTo = c.State().MemberName(s.Lock.Holder.Node)
 		}
 		return out
+	case c.Leader() == 0 && view.Up >= electsWithin && out.State != api.StateActive:
 	case quorum || c.QuorumLost() < connectsWithin:
 		return fromHeartbeats(c, s, &out)
 	}
 	// No newer state will arrive, and this node cannot serve. The remedies depend on reporting that as an outage.
-	out.Provisional, out.Epoch = true, 0
+	out.Provisional = true
 	return out
 }
 

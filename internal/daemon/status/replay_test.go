@@ -8,6 +8,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/api/incident"
 	"github.com/hanode/hanode/internal/daemon/daemontest"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/replication/server"
@@ -63,7 +64,8 @@ func TestARestartedDaemonShowsOnlyWhatHeartbeatsConfirm(t *testing.T) {
 	when("a past stop", func(r *rig) { r.desire("stop") }, unknown...)
 	when("a past site move", (*rig).away, unknown...)
 	when("a node that still serves", func(r *rig) { r.Grant("db", "b") }, "State:active", "Active:b", "Protection:unknown")
-	when("no quorum", func(r *rig) { pin(r); r.Down("w") }, "DOWN here: no quorum", "It may be running on b", "!Epoch:", "!PinnedTo:",
+	when("no leader", func(r *rig) { r.SetLeader("") }, "Protection:down")
+	when("no quorum", func(r *rig) { pin(r); r.Down("w") }, "DOWN here: no quorum", "It may be running on b", "Epoch:", "!PinnedTo:",
 		"Recover:{Command:[hanode recover --keep a")
 }
 
@@ -79,6 +81,6 @@ func TestADaemonThatIsStillConnectingDoesNotCallAServiceDown(t *testing.T) {
 		core.Restore(r.Now(), st)
 		in := inputs{cluster: snapshot.TakeDetail(core, st, r.Now(), time.Now(), func(string) bool { return true })}
 		out, _ := in.compose()
-		return show(out)
-	})("before the first heartbeat", nil, "Protection:unknown", "!Protection:down", "!failed")
+		return show(out) + " clients:" + string(incident.ClientsOf(out, &api.Service{State: out.Services[0].State, Protection: out.Services[0].Protection}))
+	})("before the first heartbeat", nil, "clients:unknown", "Protection:unknown", "!Protection:down", "!failed")
 }
