@@ -503,12 +503,20 @@ func (c *Core) dataFacts(v *service, out *plan.Service) {
 	}
 	out.AllReport = c.recordsRemounts()
 	out.RunsAsync = v.data.own.Async && v.holder.Phase == lease.Serving
+	if v.holder.Phase == lease.Serving {
+		out.Detached = out.Lock.Eligible.Without(c.self)
+	}
 	for n, r := range v.data.replicas {
 		if n != c.self && v.holder.Phase == lease.Serving {
 			if out.Lag == nil {
 				out.Lag = map[cluster.MemberNo]int64{}
 			}
-			out.Lag[n] = r.LagBytes
+			if r.State != "resync" { // the lag omits the files that a resync still has to copy
+				out.Lag[n] = r.LagBytes
+			}
+			if r.Connected && r.Why == "" {
+				out.Detached = out.Detached.Without(n)
+			}
 		}
 	}
 	if reports, lost := c.afterPowerLoss(v); lost {

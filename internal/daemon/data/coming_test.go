@@ -44,3 +44,9 @@ func TestTheReasonForNotBeingInSyncIsNeverThatItIsInSync(t *testing.T) {
 		}
 	}
 }
+
+func TestTheLagOfTheJournalIsNotReportedDuringAResync(t *testing.T) {
+	if got := behindText(cluster.Copy{Connected: true, State: "resync", LagBytes: 543}); got != "a resync is in progress" {
+		t.Error(got)
+	}
+}

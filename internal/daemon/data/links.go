@@ -254,6 +254,8 @@ func behindText(r cluster.Copy) string {
 		return "it is not connected"
 	case r.Resync != nil && r.Resync.TotalBytes > 0:
 		return fmt.Sprintf("%d %% of %s compared", r.Resync.DoneBytes*100/r.Resync.TotalBytes, human.Bytes(r.Resync.TotalBytes))
+	case r.State == "resync": // the lag omits the files that are still to be copied
+		return "a resync is in progress"
 	case r.LagBytes > 0:
 		return human.Bytes(r.LagBytes) + " behind"
 	case r.Good: // the volume server learns of a change in the in-sync set a moment after the log

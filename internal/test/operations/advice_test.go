@@ -24,7 +24,7 @@ func TestAnAlarmOffersToRebuildAReplicaOnlyIfThatIsAccepted(t *testing.T) {
 		e.b.Start()
 		time.Sleep(walkSettle)
 		replace := api.VolumeRequest{Action: api.VolumeReplace, Service: "db", Node: "b"}
-		expect(e, e.b, api.OpVolume, replace, refused("is in sync")...)
+		expect(e, e.b, api.OpVolume, replace, refused("is in sync", "start db on another node first")...)
 		expect(e, e.b, api.OpStatus, api.StatusQuery{}, "alarms.code=volume", "!alarms.text~volume replace", "!alarms.remedy~volume replace")
 
 		bubble.Do(e.a, api.OpService, api.ServiceRequest{Action: api.ActionStart, Service: "db"})
@@ -44,4 +44,19 @@ func TestTheLastReplicaIsKeptByASiteSwitchover(t *testing.T) {
 		time.Sleep(walkSettle)
 		expect(e, e.x, api.OpVolume, api.VolumeRequest{Action: api.VolumeReplace, Service: "db"}, refused("run hanode site switchover db --to lyon --accept-loss")...)
 	})
+}
+
+func TestARefusedMoveNamesTheCommandThatConnectsAReplica(t *testing.T) {
+	onB := func(action string) step {
+		return do(api.OpVolume, api.VolumeRequest{Action: action, Service: "db", Node: "b"})
+	}
+	scenario(t, steps{db(withVolume), write("kept"), onB(api.VolumeDisconnect)}, func(e *env) {
+		time.Sleep(walkSettle)
+		e.awaitFile(e.b, "kept") // its read-only mount still works
+		connect := refused("hanode volume connect db --node b")
+		for _, m := range []*bubble.Machine{e.a, e.b} {
+			expect(e, m, api.OpSwitchover, api.MoveRequest{Order: dryRun, Service: "db"}, connect...)
+			expect(e, m, api.OpDrain, api.MemberRequest{Name: "a"}, connect...)
+		}
+	}, onB(api.VolumeConnect), settled, do(api.OpSwitchover, api.MoveRequest{Service: "db"}))
 }

@@ -123,6 +123,8 @@ func TestReplace(t *testing.T) {
 	present := EditReplica(func(r *Replica) { r.Dirs = []string{"old"} })
 	try("lost disk", request{}, `Text~are recreated | call=replace [] | log`)
 	try("all disks are lost", request{}, `refused~--remove db*volume adopt`, InSync("db", "a", "b"), Inventory())
+	try("unrelated to the active node's", request{}, `refused~read-only mount on a | !refused~when db is running`, present,
+		EditInventory("a", func(r *loss.Replica) { r.Origin = "other" }))
 	try("behind", request{}, `Text~is deleted (old) | call=replace [old] | log`, present)
 	try("fails", request{}, `failed~injected | log`, Fail("replace"))
 	try("only copy", request{}, `refused~data is at risk`, present, onlyCopy)

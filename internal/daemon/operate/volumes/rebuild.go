@@ -173,9 +173,11 @@ func (x *rebuild) advice(ctx context.Context) string {
 		return "to keep its files, first copy them from the subdirectory tree of each backing directory on " + x.Self
 	case !x.own.Usable() || x.whyHeld == "" && newest != nil && newest.Node != x.Self:
 	case x.active != nil && (x.active.Site == x.own.Site || neighborFollows):
-		return "to keep its files, first copy them from the volume's read-only mount on " + x.Self + x.unmounted
 	case x.Commits.HeldHere("", service) != nil && otherSiteAnswers:
 		return "to continue from this replica, " + x.Admission.Advise(ctx, api.OpSiteSwitchover.Command(api.SiteMoveRequest{Service: service, To: x.own.Site, AcceptLoss: true}))
+	}
+	if x.active != nil {
+		return "to keep its files, first copy them from the volume's read-only mount on " + x.Self + x.unmounted
 	}
 	return "repeat the command when " + service + " is running on a reachable node (hanode status shows how to start it)"
 }

@@ -309,8 +309,11 @@ func spared(d *status.Data, what string, off bool) error {
 	if !d.SelfIn {
 		return nil
 	}
-	err := commit.Refused(what, "this replica is in sync, and the next failover may depend on it",
-		"disconnect the replica first (hanode volume disconnect "+d.Spec.Name+" --node "+d.Self+"), then run the command again")
+	first := "disconnect the replica first (hanode volume disconnect " + d.Spec.Name + " --node " + d.Self + ")"
+	if off || d.Stopped || d.Active == "" || d.Active == d.Self { // only another active node takes a replica out of the in-sync set
+		first = "start " + d.Spec.Name + " on another node first (see hanode status)"
+	}
+	err := commit.Refused(what, "this replica is in sync, and the next failover may depend on it", first+", then run the command again")
 	if off {
 		return commit.Passing(err, "the active node to continue without the replica on "+d.Self, uncounted)
 	}
