@@ -118,6 +118,31 @@ func (v *View) strandsDependent(s *Service, to *Member) bool {
 	return false
 }
 
+// strandsCompetitor reports whether a move of s would displace a service that runs on the target or is about to start there,
+// and that no other node is ready to take.
+func (v *View) strandsCompetitor(s *Service, to *Member) bool {
+	competitors := v.indexesOf(func(n *Neighbour) bool {
+		return n.Facts != nil && n.Spec.Priority < s.Spec.Priority && (n.on(to) || n.isDown()) && (Apart(s.Spec, n.Spec) || min(s.Spec.Load, n.Spec.Load) > 0)
+	})
+	if len(competitors) == 0 {
+		return false
+	}
+	then := *v
+	then.Others = slices.Clone(v.Others)
+	then.neighbour(s.Name).Active = to.No
+	for _, i := range competitors {
+		f := v.Others[i].Facts
+		takes := func(in *View, m *Member) bool {
+			why, _ := in.rank(f, m, m.Name, 0)
+			return why == "" && in.able(f, m)
+		}
+		if !f.Paused && takes(v, to) && !slices.ContainsFunc(v.Members, func(m Member) bool { return takes(&then, &m) }) {
+			return true
+		}
+	}
+	return false
+}
+
 // waitsForAnother reports whether the service is down, and may start when a service that it depends on moves.
 func (n *Neighbour) waitsForAnother() bool {
 	return n.Active == 0 && n.Coming == 0 && len(n.Spec.Requires)+len(n.Spec.After) > 0
