@@ -82,6 +82,8 @@ type Serving struct {
 
 	Unblock *Remedy `json:"unblock,omitempty"` // it is down, and this lets its site fail over normally
 	Recover *Remedy `json:"recover,omitempty"` // it is down without quorum, and this node would accept recover
+
+	NoForce string `json:"no_force,omitempty"` // it is down, and why a forced failover to this node would not start it
 }
 
 // NodeSetup is what has to be equal on all nodes of a service, as one node has it.

@@ -214,6 +214,14 @@ func (o *outage) lastResort(inv loss.Inventory) *api.Remedy {
 	return r
 }
 
+// whyNoForceHere lets the other site, which does not have this log, check a remedy. That site examines the replicas itself.
+func (o *outage) whyNoForceHere() string {
+	if err := admit.ForceRemedy(o.cluster, loss.Inventory{}, admit.ForceCommand(o.service, o.self, o.lastActive).On(o.self, "", "")); err != nil {
+		return api.AsError(err).Why
+	}
+	return ""
+}
+
 func (o *outage) recoverOn(node string) *api.Remedy {
 	others := slices.DeleteFunc(slices.Clone(o.members), func(m string) bool { return m == node })
 	return api.OpRecover.Command(api.RecoverRequest{Keep: node, VerifiedOff: others}).On(node, "",

@@ -274,6 +274,8 @@ func (b *Reporter) ServingHere() map[string]*api.Serving {
 		case !s.Lock.Ticket.Bars():
 			if out.Unblock = o.unblocking(); out.Unblock != nil {
 				out.Unblock.Site = v.Site
+			} else {
+				out.NoForce = o.whyNoForceHere()
 			}
 		}
 	}

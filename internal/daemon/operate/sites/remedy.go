@@ -140,11 +140,15 @@ func (b *Handlers) whySwitchoverRefused(s survey.Views, u survey.Unit, sv *snaps
 	return b.mover.WouldRefuse(c.Request.(api.SiteMoveRequest), sv, u, s)
 }
 
-// whyRefused runs the checks of the handler for a forced failover or a site move that this site would carry out.
+// whyRefused runs the checks of the handler for a forced failover, or for a site move that this site would carry out.
 func (b *Handlers) whyRefused(s survey.Views, shared []snapshot.Shared, sv *snapshot.Shared, r *api.Remedy) error {
 	switch away := sv.State == api.SiteAway; {
 	case !away && r.Is(api.OpForce.Operation):
 		return admit.ForceRemedy(b.Cluster.Detail(sv.Name), loss.Inventory{}, r) // the survey has examined the replica
+	case r.Is(api.OpForce.Operation):
+		if there := s.ServiceOf(r.Node, sv.Name).Serving; there != nil && there.NoForce != "" {
+			return api.Refusal("forced failover refused", there.NoForce, "hanode status")
+		}
 	case r.Is(api.OpSiteSwitchover.Operation):
 		return b.whySwitchoverRefused(s, survey.UnitOf(shared, sv), sv, r)
 	case away && r.Is(api.OpSiteFailover.Operation) && r.Site != sv.Peer:
