@@ -300,7 +300,7 @@ func (r *seamRun) launch(ctx context.Context, cfg server.Config) (*server.Server
 func (r *seamRun) raise(k *alarm.Kind, object string, words ...any) {
 	n, text := r.n, fmt.Sprint(words...)
 	fmt.Fprintln(&n.log, "alarm", k.Code, object, text)
-	if k != alarm.Volume || !strings.Contains(text, replication.RebuildAdvice) || r.replacing.Swap(true) {
+	if k.Code != alarm.Volume.Code || !strings.Contains(text, replication.RebuildAdvice) || r.replacing.Swap(true) {
 		return
 	}
 	r.Go(func(ctx context.Context) {

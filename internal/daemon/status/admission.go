@@ -22,6 +22,8 @@ func reportService(c *snapshot.Detail, view *plan.View, s *state.Service, lastMo
 	addLastMove(&out, lastMove)
 	siteOfService(c.State(), s, &out)
 	switch _, _, _, quorum := c.Quorum(); {
+	case !quorum && view.Up < max(connectsWithin, view.Timing.Kick): // Raft can admit it before the first heartbeats arrive
+		return fromHeartbeats(c, s, &out)
 	case c.Joined():
 		addInSync(c.State(), s, &out)
 		if s.Lock.Sticky && !s.Stopped && out.State != api.StateAway {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
@@ -74,13 +75,17 @@ func TestADaemonThatRestartedWithoutAQuorumShowsItsRemedy(t *testing.T) {
 }
 
 func TestADaemonThatIsStillConnectingDoesNotCallAServiceDown(t *testing.T) {
-	daemontest.Cases(t, newRig, func(r *rig) string {
-		st := snapshot.CopyState(r.State())
-		self := st.MemberByName("a")
-		core := decide.New(decide.Config{ID: self.ID, Role: self.Role, Inc: 2}, r.Now(), st)
-		core.Restore(r.Now(), st)
-		in := inputs{cluster: snapshot.TakeDetail(core, st, r.Now(), time.Now(), func(string) bool { return true })}
-		out, _ := in.compose()
-		return show(out) + " clients:" + string(incident.ClientsOf(out, &api.Service{State: out.Services[0].State, Protection: out.Services[0].Protection}))
-	})("before the first heartbeat", nil, "clients:unknown", "Protection:unknown", "!Protection:down", "!failed")
+	for name, run := range map[string]cluster.Incarnation{"admitted": 1, "not admitted": 2} {
+		daemontest.Cases(t, newRig, func(r *rig) string {
+			r.Grant("db", "b")
+			st := snapshot.CopyState(r.State())
+			self := st.MemberByName("a")
+			core := decide.New(decide.Config{ID: self.ID, Role: self.Role, Inc: run, Boot: cluster.BootID{1}}, r.Now(), st)
+			core.Restore(r.Now(), st)
+			in := inputs{cluster: snapshot.TakeDetail(core, st, r.Now(), time.Now(), func(string) bool { return true })}
+			out, _ := in.compose()
+			out.Services[0].Nodes = []string{"a"} // an unreachable node would also make its clients unknown
+			return fmt.Sprint(show(out), " joined:", core.Joined(), " unknown:", incident.ClientsOf(out, &out.Services[0]) == api.ClientsUnknown)
+		})(name, nil, fmt.Sprint("joined:", run == 1), "unknown:true", "Protection:unknown", "!Protection:down", "!failed")
+	}
 }
