@@ -226,7 +226,11 @@ func pendingModes(now, next *cluster.Spec, changes []spec.Change) (notes []strin
 		restarts := slices.ContainsFunc(changes, func(c spec.Change) bool { return c.Service == is.Name && c.Class == spec.NeedsStop })
 		for _, v := range is.Volumes {
 			if was := preflight.VolumeOf(now.Service(is.Name), v.Name); was != nil && was.Mode != v.Mode && !restarts {
-				notes = append(notes, fmt.Sprintf("the mode %s of %s/%s takes effect when the service moves, or is stopped and started", v.Mode, is.Name, v.Name))
+				when := "moves, or is stopped and started"
+				if plan.NeverInSync(now.Service(is.Name)) { // it cannot move
+					when = "is stopped and started"
+				}
+				notes = append(notes, fmt.Sprintf("the mode %s of %s/%s takes effect when the service %s", v.Mode, is.Name, v.Name, when))
 			}
 		}
 	}
