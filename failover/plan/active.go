@@ -68,10 +68,10 @@ func (v *View) Leave(s *Service, a Active) (to *Member, kind, why string) {
 		}
 	case s.Spec.Failback == "automatic" && len(s.Spec.Nodes) > 0 && s.Spec.Nodes[0] != self.Name:
 		pref := v.byName(s.Spec.Nodes[0])
-		if pref == nil || a.Heard[pref.No] < s.Spec.FailbackAfter || v.strandsDependent(s, pref) || v.strandsCompetitor(s, pref) {
+		if pref == nil || a.Heard[pref.No] < s.Spec.FailbackAfter || v.strandsDependent(s, pref) {
 			return nil, "", ""
 		}
-		if why, _ := v.rank(s, pref, pref.Name, 0); why == "" && s.Reports[pref.No].Ready && !s.Reports[pref.No].Unhealthy {
+		if why, _ := v.rank(s, pref, pref.Name, 0); why == "" && s.Reports[pref.No].Ready && !s.Reports[pref.No].Unhealthy && !v.strandsCompetitor(s, pref) {
 			return pref, "failback", fmt.Sprintf("the preferred node %s has been healthy for %s", pref.Name, s.Spec.FailbackAfter)
 		}
 	}

@@ -100,15 +100,12 @@ func (v *View) requiredHere(s *Service) (chain []string) {
 
 // strandsDependent reports whether a service that requires s, directly or not, can run on this node but could not follow s to another one.
 func (v *View) strandsDependent(s *Service, to *Member) bool {
-	mayRun := func(f *Service, m *Member) bool {
-		return f.Lock.MayHold(v.Group, lock.Holder{Node: m.No, Inc: m.Inc}) == lock.Accepted && !f.Avoids.Has(m.No) && v.able(f, m)
-	}
 	moving := []string{s.Name}
 	for i := 0; i < len(moving); i++ {
 		for _, n := range v.Others {
 			switch {
-			case n.Facts == nil || n.Stopped || !slices.Contains(n.Spec.Requires, moving[i]) || !mayRun(n.Facts, v.Member(v.Self)):
-			case !mayRun(n.Facts, to):
+			case n.Facts == nil || n.Stopped || !slices.Contains(n.Spec.Requires, moving[i]) || !v.mayRun(n.Facts, v.Member(v.Self)):
+			case !v.mayRun(n.Facts, to):
 				return true
 			case !slices.Contains(moving, n.Name):
 				moving = append(moving, n.Name)
@@ -119,28 +116,24 @@ func (v *View) strandsDependent(s *Service, to *Member) bool {
 }
 
 // strandsCompetitor reports whether a move of s would displace a service that runs on the target or is about to start there,
-// and that no other node is ready to take.
+// and that no other node is ready to take. It ignores the capacity of those nodes, which the move itself changes.
 func (v *View) strandsCompetitor(s *Service, to *Member) bool {
-	competitors := v.indexesOf(func(n *Neighbour) bool {
-		return n.Facts != nil && n.Spec.Priority < s.Spec.Priority && (n.on(to) || n.isDown()) && (Apart(s.Spec, n.Spec) || min(s.Spec.Load, n.Spec.Load) > 0)
-	})
-	if len(competitors) == 0 {
-		return false
-	}
 	then := *v
 	then.Others = slices.Clone(v.Others)
-	then.neighbour(s.Name).Active = to.No
-	for _, i := range competitors {
-		f := v.Others[i].Facts
-		takes := func(in *View, m *Member) bool {
-			why, _ := in.rank(f, m, m.Name, 0)
-			return why == "" && in.able(f, m)
+	then.Expect(s.Name, to.No)
+	return slices.ContainsFunc(v.Others, func(n Neighbour) bool {
+		f := n.Facts
+		if f == nil || f.Paused || f.Lock.Held || n.Spec.Priority >= s.Spec.Priority || !n.on(to) && !n.isDown() || !v.mayRun(f, to) {
+			return false
 		}
-		if !f.Paused && takes(v, to) && !slices.ContainsFunc(v.Members, func(m Member) bool { return takes(&then, &m) }) {
-			return true
-		}
-	}
-	return false
+		elsewhere := slices.ContainsFunc(v.Members, func(m Member) bool { return m.No != to.No && !m.Drained && v.mayRun(f, &m) })
+		return !elsewhere && then.together(f, to) != "" && v.together(f, to) == ""
+	})
+}
+
+// mayRun reports whether a node could run a service, apart from the placement of other services.
+func (v *View) mayRun(f *Service, m *Member) bool {
+	return f.Lock.MayHold(v.Group, lock.Holder{Node: m.No, Inc: m.Inc}) == lock.Accepted && !f.Avoids.Has(m.No) && v.able(f, m)
 }
 
 // waitsForAnother reports whether the service is down, and may start when a service that it depends on moves.

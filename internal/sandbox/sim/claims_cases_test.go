@@ -65,6 +65,7 @@ func TestClaimsInRareStates(t *testing.T) {
 		{"no member of a group fits at the other site", "a b w/x", db("volume", "b a", withRemote, service("web", "cold", "b a", withRemote+requires), service("app", "cold", "a", `apart = ["db"]`)), "move b, kill b, kill x", "web runs on []"},
 		{"a failback would displace a service that has no other node", "a b w", db("cold", "b", "load = 60\npriority = 90", service("web", "cold", "b a", withFailback+"load = 60")), "kill b, start b", "db active b"},
 		{"the other site would force a service next to a competitor", "a b w/x", db("cold", "a", "", service("web", "async", "b a", withRemote+`apart = ["db"]`)), "slow x, kill b, ask x", "web runs on []"},
+		{"a failback displaces a group that can move", "a b w", db("cold", "b a", "load = 40\npriority = 90", service("web", "cold", "b a", withFailback+"load = 100"), service("app", "cold", "b a", "load = 40\npriority = 90\n"+requires)), "kill b, start b", "web runs on [b]"},
 		{"the other site avoids a node", "a b w/x y wl", db("volume", "a b", withRemote+withSiteFailover), "avoid x", "protected"},
 	} {
 		t.Run(x.name, func(t *testing.T) {
