@@ -128,12 +128,10 @@ func (v *View) failoversOf(node cluster.MemberNo) []placement {
 	if known, ok := v.failovers[node]; ok {
 		return known
 	}
-	var waiting []int
-	for i := range v.Others {
-		if n := &v.Others[i]; (n.Active == node || n.waitsForAnother()) && n.Facts != nil && !n.Stopped && !n.FenceBroken {
-			waiting = append(waiting, i)
-		}
-	}
+	waiting := v.indexesOf(func(n *Neighbour) bool {
+		aboutToStart := n.isDown() && v.Decide(n.Facts).Move // only the leader knows of the move until its Grant
+		return (n.Active == node || n.waitsForAnother() || aboutToStart) && n.Facts != nil && !n.Stopped && !n.FenceBroken
+	})
 	out := v.without(node).placeAll(waiting)
 	if v.failovers == nil {
 		v.failovers = map[cluster.MemberNo][]placement{}

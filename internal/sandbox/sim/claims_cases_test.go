@@ -99,6 +99,22 @@ func TestClaimsInRareStates(t *testing.T) {
 	}
 }
 
+func TestAServiceThatIsAboutToStartCountsInForecasts(t *testing.T) {
+	services := []serviceConfig{{"db", "cold", "sync", []string{"b", "a"}, "priority = 90\n"}, {"web", "cold", "sync", []string{"a"}, `apart = ["db"]` + "\n"}}
+	withServices(t, "a b w", services, func(d *deployment, s *session) {
+		b := d.named("b")
+		view := b.core.View(b.now(), b.wall())
+		db, web := &view.Others[0], &view.Others[1]
+		web.Active, web.Facts.Released = 0, true
+		report := web.Facts.Reports[web.Facts.Lock.Holder.Node]
+		report.Serving = false
+		web.Facts.Reports[web.Facts.Lock.Holder.Node] = report
+		if o := view.Outlook(db.Facts); db.Active == 0 || o.Protected {
+			t.Errorf("db runs on member %d, and its forecast is %q", db.Active, o.Text)
+		}
+	})
+}
+
 func TestAnActiveActiveServiceCannotBeForced(t *testing.T) {
 	withServices(t, "a b w", []serviceConfig{{name: "db", kind: "exclusive", nodes: []string{"a", "b"}}}, func(d *deployment, s *session) {
 		a, force := d.named("a"), api.OpForce.Command(api.ForceRequest{Service: "db", To: "a", AcceptLoss: true})
