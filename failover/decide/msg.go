@@ -418,6 +418,8 @@ type Order struct {
 	at      cluster.Instant
 	to      cluster.MemberNo
 	flush   flushState
+
+	unsticks bool // the service was sticky when the move began
 }
 
 func (Tick) event()       {}

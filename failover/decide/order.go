@@ -46,7 +46,7 @@ func (c *Core) moveAway(v *service, o *Order) {
 	o.at = c.now
 	v.order, v.drained = o, 0
 	s := c.rec(v)
-	if s.Lock.Sticky {
+	if o.unsticks = s.Lock.Sticky; o.unsticks {
 		// The active stops relying on it as it proposes its end, and needs fresh acknowledgements for that.
 		c.unstick(v)
 	}
@@ -86,6 +86,9 @@ func (c *Core) onDrained(e Drained) {
 	c.goOn(v)
 }
 
+// rejoinsWithin is how long a replica that has every write may take to join the in-sync set again.
+const rejoinsWithin = time.Second
+
 // Draining reports that a drain is still sending the last writes to the other site, and has advanced.
 // Patience counts from the latest such report.
 type Draining struct{ Service cluster.ServiceNo }
@@ -106,6 +109,10 @@ func (c *Core) goOn(v *service) {
 		return
 	}
 	if o.to != 0 {
+		// The end of the sticky state can remove the target from the in-sync set for a moment.
+		if o.unsticks && s.Lock.Data && !s.Lock.InSync.Has(o.to) && c.now.Sub(o.at) < rejoinsWithin {
+			return
+		}
 		if err := c.mayRelease(v, o); err != nil {
 			c.abort(v, err)
 			return

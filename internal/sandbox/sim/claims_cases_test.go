@@ -66,6 +66,7 @@ func TestClaimsInRareStates(t *testing.T) {
 		{"a failback would displace a service that has no other node", "a b w", db("cold", "b", "load = 60\npriority = 90", service("web", "cold", "b a", withFailback+"load = 60")), "kill b, start b", "db active b"},
 		{"the other site would force a service next to a competitor", "a b w/x", db("cold", "a", "", service("web", "async", "b a", withRemote+`apart = ["db"]`)), "slow x, kill b, ask x", "web runs on []"},
 		{"a failback displaces a group that can move", "a b w", db("cold", "b a", "load = 40\npriority = 90", service("web", "cold", "b a", withFailback+"load = 100"), service("app", "cold", "b a", "load = 40\npriority = 90\n"+requires)), "kill b, start b", "web runs on [b]"},
+		{"a pinned service fails after it has written alone", "a b w", db("volume", "a b", manual), "kill w, cut a b, heal a, break a db", "hanode failover db"},
 		{"the other site avoids a node", "a b w/x y wl", db("volume", "a b", withRemote+withSiteFailover), "avoid x", "protected"},
 	} {
 		t.Run(x.name, func(t *testing.T) {
@@ -137,6 +138,8 @@ func (k *walk) perform(s *session, words []string) {
 		e = m.at.powerCycle(s)
 	case "cut":
 		e = happening{strings.Join(words, " "), func() { m.w.script.cut(m.i, k.d.named(words[2]).i) }}
+	case "heal":
+		e = happening{"heal", func() { m.w.script.apply(step{verb: heals}) }}
 	case "lead":
 		m.w.candidate(m.host, true)
 	case "break":
