@@ -201,7 +201,10 @@ func (k *walk) judgeSiteLoss(c *claims, site *datacenter) {
 		k.verify(s, settleFor, all)
 		// Of services that compete for a node, the status offers the remedy of the more important one first.
 		waiting := where(owned, func(v api.SiteService) bool { return v.Outlook == api.OutlookManual })
-		for range owned {
+		for round := range len(owned) + 1 {
+			if round == len(owned) && len(waiting) > 0 {
+				k.startOthers(s, owned)
+			}
 			waiting = where(waiting, func(v api.SiteService) bool {
 				if d.servedBy(v.Name) != nil {
 					return false
@@ -224,6 +227,18 @@ func (k *walk) judgeSiteLoss(c *claims, site *datacenter) {
 			}
 		}
 	})
+}
+
+// startOthers follows the remedies of the services that were already down, because they may come first.
+func (k *walk) startOthers(s *session, except []api.SiteService) {
+	for _, sv := range k.d.services {
+		if k.d.servedBy(sv.name) != nil || slices.ContainsFunc(except, func(v api.SiteService) bool { return v.Name == sv.name }) {
+			continue
+		}
+		if r := k.nextRemedy(s, sv.name); r != nil {
+			k.followRemedy(s, sv.name, r)
+		}
+	}
 }
 
 // judgeNoise requires PROTECTED if nothing is wrong and the service has just survived every failure.
