@@ -419,7 +419,7 @@ type Order struct {
 	to      cluster.MemberNo
 	flush   flushState
 
-	unsticks bool // the service was sticky when the move began
+	stickyAt cluster.Instant // when the service was last seen to be sticky during the move; 0: never
 }
 
 func (Tick) event()       {}

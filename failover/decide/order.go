@@ -46,7 +46,8 @@ func (c *Core) moveAway(v *service, o *Order) {
 	o.at = c.now
 	v.order, v.drained = o, 0
 	s := c.rec(v)
-	if o.unsticks = s.Lock.Sticky; o.unsticks {
+	if s.Lock.Sticky {
+		o.stickyAt = c.now
 		// The active stops relying on it as it proposes its end, and needs fresh acknowledgements for that.
 		c.unstick(v)
 	}
@@ -110,7 +111,7 @@ func (c *Core) goOn(v *service) {
 	}
 	if o.to != 0 {
 		// The end of the sticky state can remove the target from the in-sync set for a moment.
-		if o.unsticks && s.Lock.Data && !s.Lock.InSync.Has(o.to) && c.now.Sub(o.at) < rejoinsWithin {
+		if o.stickyAt != 0 && s.Lock.Data && !s.Lock.InSync.Has(o.to) && c.now.Sub(o.stickyAt) < rejoinsWithin {
 			return
 		}
 		if err := c.mayRelease(v, o); err != nil {
@@ -241,6 +242,7 @@ func (c *Core) tendOrder(v *service) {
 	}
 	if o := v.order; o != nil {
 		if s := c.rec(v); s != nil && s.Lock.Sticky {
+			o.stickyAt = c.now
 			c.unstick(v) // until it has worked
 		}
 		if c.goOn(v); v.order != o || v.closing {

@@ -128,11 +128,21 @@ func (v *View) failoversOf(node cluster.MemberNo) []placement {
 	if known, ok := v.failovers[node]; ok {
 		return known
 	}
-	waiting := v.indexesOf(func(n *Neighbour) bool {
-		aboutToStart := n.isDown() && v.Decide(n.Facts).Move // only the leader knows of the move until its Grant
-		return (n.Active == node || n.waitsForAnother() || aboutToStart) && n.Facts != nil && !n.Stopped && !n.FenceBroken
-	})
-	out := v.without(node).placeAll(waiting)
+	var starting, waiting []int
+	for _, i := range v.indexesOf(func(n *Neighbour) bool { return n.Facts != nil && !n.Stopped && !n.FenceBroken }) {
+		n, next := &v.Others[i], cluster.MemberNo(0)
+		if n.isDown() { // only the leader knows of a move before its Grant
+			next = v.Decide(n.Facts).To.Node
+		}
+		if next != 0 && next != node {
+			starting = append(starting, i)
+		} else if next != 0 || n.Active == node || n.waitsForAnother() {
+			waiting = append(waiting, i)
+		}
+	}
+	then := v.without(node)
+	out := then.placeAll(starting)
+	out = append(out, then.placeAll(waiting)...)
 	if v.failovers == nil {
 		v.failovers = map[cluster.MemberNo][]placement{}
 	}

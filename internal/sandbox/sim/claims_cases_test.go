@@ -101,7 +101,7 @@ func TestClaimsInRareStates(t *testing.T) {
 }
 
 func TestAServiceThatIsAboutToStartCountsInForecasts(t *testing.T) {
-	services := []serviceConfig{{"db", "cold", "sync", []string{"b", "a"}, "priority = 90\n"}, {"web", "cold", "sync", []string{"a"}, `apart = ["db"]` + "\n"}}
+	services := []serviceConfig{{"db", "cold", "sync", []string{"b", "a"}, ""}, {"web", "cold", "sync", []string{"a"}, `apart = ["db"]` + "\n"}}
 	withServices(t, "a b w", services, func(d *deployment, s *session) {
 		b := d.named("b")
 		view := b.core.View(b.now(), b.wall())

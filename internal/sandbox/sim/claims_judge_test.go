@@ -203,7 +203,7 @@ func (k *walk) judgeSiteLoss(c *claims, site *datacenter) {
 		waiting := where(owned, func(v api.SiteService) bool { return v.Outlook == api.OutlookManual })
 		for round := range len(owned) + 1 {
 			if round == len(owned) && len(waiting) > 0 {
-				k.startOthers(s, owned)
+				k.startOthers(s, where(c.sites.Services, func(v api.SiteService) bool { return v.Active != "" }))
 			}
 			waiting = where(waiting, func(v api.SiteService) bool {
 				if d.servedBy(v.Name) != nil {
