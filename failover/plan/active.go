@@ -38,10 +38,7 @@ func (v *View) Leave(s *Service, a Active) (to *Member, kind, why string) {
 		return nil, "", ""
 	case s.Approved && v.StaleSuccessor(s) != nil:
 		return v.StaleSuccessor(s), "failover", orElse(a.GaveUp, "the service has failed")
-	case a.GaveUp != "" && v.asks(s) == "":
-		if v.Spent(s) {
-			return nil, "", ""
-		}
+	case a.GaveUp != "" && v.asks(s) == "" && !v.Spent(s):
 		to := v.other(s.unstuck())
 		if to == nil {
 			return nil, "", ""

@@ -52,3 +52,26 @@ func TestAServiceIsKeptOffANodeByEveryDecision(t *testing.T) {
 		t.Errorf("b takes over: %+v", d)
 	}
 }
+
+// The failover limit stops failovers only. A planned move must not depend on whether a failing service is running at that moment.
+func TestPlannedMovesOfAFailedServiceIgnoreTheFailoverLimit(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*View, *Service)
+		want   string
+	}{
+		"no planned move": {func(*View, *Service) {}, ""},
+		"drained":         {func(v *View, _ *Service) { v.Member(a).Drained = true }, "drain"},
+		"avoided":         {func(_ *View, s *Service) { s.Avoids = cluster.SetOf(a) }, "drain"},
+		"removed":         {func(_ *View, s *Service) { s.Spec.Nodes = []string{"b"} }, "drain"},
+		"failback":        {func(_ *View, s *Service) { s.Spec.Nodes, s.Spec.Failback = []string{"b", "a"}, "automatic" }, "failback"},
+	} {
+		for _, failure := range []string{"", "exit status 1"} {
+			v, s := scene(a)
+			s.Moves = v.Damping
+			c.change(v, s)
+			if _, kind, _ := v.Leave(s, Active{GaveUp: failure, Heard: map[cluster.MemberNo]time.Duration{b: time.Hour}}); kind != c.want {
+				t.Errorf("%s, failure %q: the move is %q, want %q", name, failure, kind, c.want)
+			}
+		}
+	}
+}
