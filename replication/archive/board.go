@@ -118,6 +118,17 @@ func (a *Archive) Status() Status {
 	return s
 }
 
+// CheckedStatus is like Status, but first makes the recorder poll its feed if it has no record yet. The first sync of a
+// standby interrupts the recording, and the archive would miss a bookmark that is set before the recorder has noticed that.
+func (a *Archive) CheckedStatus(ctx context.Context, maxWait time.Duration) Status {
+	if a.Status().Pos.Seq == 0 {
+		ctx, cancel := context.WithTimeout(ctx, maxWait)
+		defer cancel()
+		a.catchUp(ctx)
+	}
+	return a.Status()
+}
+
 // await makes the recorder poll its feed until done, which is called with the board's mu held, returns true.
 func (a *Archive) await(ctx context.Context, done func() bool) error {
 	b := &a.board

@@ -38,7 +38,9 @@ func (a *Archive) Run(ctx context.Context, socket string) error {
 		switch {
 		case broken != nil:
 			return broken
-		case errors.Is(err, errRestart) || ctx.Err() != nil:
+		case ctx.Err() != nil:
+		case errors.Is(err, errRestart):
+			a.setPhase(Syncing, errRestart.Error())
 		case errors.As(err, new(pause)):
 			a.setPhase(Paused, err.Error())
 		default:

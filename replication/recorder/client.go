@@ -77,7 +77,7 @@ func (c *conn) call(ctx context.Context, q request) (a response, err error) {
 	return a, nil
 }
 
-// Status returns the state of the archive. It does not wait for the disk.
+// Status returns the state of the archive. A hung disk delays it by at most statusWait.
 func (c Client) Status(ctx context.Context) (Status, error) {
 	a, err := c.once(ctx, request{Kind: kindStatus})
 	return a.Status, err

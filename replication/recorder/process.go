@@ -220,6 +220,9 @@ func (p *process) serve(conn net.Conn) {
 	}
 }
 
+// statusWait limits how long a status request waits for the recorder.
+const statusWait = 250 * time.Millisecond
+
 // maxRead limits one read through the socket.
 const maxRead = 64 << 20
 
@@ -229,7 +232,7 @@ func (c *caller) answer(q request, a *response) (err error) {
 	}
 	switch s := c.snapshot; q.Kind {
 	case kindStatus:
-		a.Status.Status = c.archive.Status()
+		a.Status.Status = c.archive.CheckedStatus(c.ctx, statusWait)
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		for _, m := range c.mounts {
