@@ -28,7 +28,9 @@ func deaths() []situation {
 			p.lead(p.active)
 			p.must(p.host(p.active).Die(p.ctx))
 			p.takenOver(p.begin)
-			p.check(strings.Contains(p.said(p.standby), "starting a leader election"), "%s did not kick itself into candidacy", p.standby)
+			if p.lease == fastLease { // with tolerantLease, Raft's own timer can expire before the kick time
+				p.check(strings.Contains(p.said(p.standby), "starting a leader election"), "%s did not kick itself into candidacy", p.standby)
+			}
 			leader := p.ask(p.standby).Cluster.Leader
 			p.check(leader != "" && leader != p.active, "the leader is %q", leader)
 			p.explained(p.standby, p.active+" was unreachable")
