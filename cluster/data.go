@@ -55,6 +55,7 @@ type Facts struct {
 	Compress   bool          `json:"compress,omitempty"`    // what goes to other copies
 	MaxLag     time.Duration `json:"max_lag,omitempty"`     // of the volumes in mode async; 0: there are none
 	DiskHung   time.Duration `json:"disk_hung,omitempty"`   // after which a call on the active node's disk counts as hung; 0: the server's default
+	ProbeDisk  bool          `json:"probe_disk,omitempty"`  // the active node's disk is stalled, so a standby tests its own
 	LogTime    int64         `json:"log_time"`              // wall clock of the newest entry, ms: certificates are not judged by an earlier one
 
 	Rewind   PendingRewind `json:"rewind,omitzero"`

@@ -59,11 +59,12 @@ type Core struct {
 
 	failedStarts map[string]cluster.MemberSet // caches State.FailedStarts; nil: the state has changed
 
-	lastTick cluster.Instant
-	lastBeat cluster.Instant
-	quorumAt cluster.Instant // when a majority was heard last
-	turnOf   int             // the service whose report came last in its turn, see parts
-	followed bool            // beats go out with the answers to renewals, see withRenewal
+	lastTick    cluster.Instant
+	lastBeat    cluster.Instant
+	quorumAt    cluster.Instant // when a majority was heard last
+	interrupted cluster.Instant // when this member was last without a quorum, after it had had one
+	turnOf      int             // the service whose report came last in its turn, see parts
+	followed    bool            // beats go out with the answers to renewals, see withRenewal
 
 	fences [cluster.MaxMembers + 1]fencing // by target
 
@@ -141,8 +142,9 @@ type service struct {
 	released map[cluster.Epoch]released
 	wanted   cluster.Instant // when an operator last started it
 	excluded cluster.Instant // since when the target of the move has been unable to take over; 0: it is able, or there is none
-	holding  bool
-	verdict  string // why nothing moves, as last decided
+	unserved cluster.Instant // since when the leader has known that the holder is not serving; 0: it is
+	failing  cluster.Instant // since when the service has been failing here without a break; 0: it is not
+	verdict  string          // why nothing moves, as last decided
 }
 
 // released is a Release that was heard, and when its service last served.

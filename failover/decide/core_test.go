@@ -475,7 +475,11 @@ func TestTheTimeLineBeginsWhenTheServiceWasLastServed(t *testing.T) {
 		}, 3100 * time.Millisecond},
 		"the active renews no more, and is heard": {func(k *bench) *state.Command {
 			k.hear(a, &Renew{Inc: 1, Sent: 1, Leases: []Lease{{Service: 1, Epoch: 1, TTL: 250 * time.Millisecond}}})
-			k.now += 2000 * ms
+			for range 200 {
+				k.now += 10 * ms
+				k.hear(a, &Beat{Inc: 1, Heard: []Heard{{No: b}, {No: w}}, Reports: []Report{{Service: 1, Epoch: 1, Serving: true}}})
+				k.step(Tick{})
+			}
 			k.hear(a, &Beat{Inc: 1, Heard: []Heard{{No: b}, {No: w}}, Reports: []Report{{Service: 1, Epoch: 1}}})
 			return k.granting(time.Second, func() []Action {
 				return append(k.hear(a, &Beat{Inc: 1, Heard: []Heard{{No: b}, {No: w}}, Reports: []Report{{Service: 1, Epoch: 1}}}),

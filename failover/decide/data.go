@@ -37,7 +37,7 @@ type Facts struct {
 func (f *Facts) same(g *Facts) bool {
 	return f.Service == g.Service && f.Epoch == g.Epoch && f.Grant == g.Grant && f.Closed == g.Closed && f.Gen == g.Gen && f.Holder == g.Holder && f.Self == g.Self &&
 		f.InSync == g.InSync && f.Sticky == g.Sticky && f.Alone == g.Alone && f.Rebooted == g.Rebooted && f.Forced == g.Forced && f.HasData == g.HasData && f.Files == g.Files &&
-		f.Rewind == g.Rewind && f.Bulk == g.Bulk && f.Away == g.Away && f.HoldFrom == g.HoldFrom && slices.EqualFunc(f.Peers, g.Peers, samePeer)
+		f.ProbeDisk == g.ProbeDisk && f.Rewind == g.Rewind && f.Bulk == g.Bulk && f.Away == g.Away && f.HoldFrom == g.HoldFrom && slices.EqualFunc(f.Peers, g.Peers, samePeer)
 }
 
 func samePeer(a, b cluster.Peer) bool {
@@ -88,6 +88,7 @@ type DiskFailed struct {
 	Text    string
 	Remedy  string // "": look at the disk
 	Ended   bool   // nothing is served here until a new Grant, whoever gets it
+	Hung    bool   // the disk has returned no error, and may recover
 }
 
 func (Replica) event()     {}
@@ -116,7 +117,9 @@ type data struct {
 	alone     cluster.Generation                      // under which the active goes on alone
 	slow      cluster.MemberSet                       // about which an alarm stands
 	slowAt    [cluster.MaxMembers + 1]cluster.Instant // when each follower was last slow
-	failed    string
+
+	keepStandbysUntil cluster.Instant // see sharesHang
+	outlastsHang      bool            // disk-failed is active only because of a hang, and the service has stayed
 
 	reporting, unsticking bool          // a proposal of Remount or Sticky is pending
 	suspectIn             cluster.Epoch // the Grant of a tenure that a disk fault has ended, while the failover needs approval
@@ -144,7 +147,7 @@ func (c *Core) tellFacts(v *service) {
 	d.entering &^= l.InSync
 	f := Facts{Service: v.no, Self: c.me().Run(), HasData: l.Data, Files: s.Files, Facts: cluster.Facts{Epoch: l.Epoch, Gen: l.Gen, Holder: holder, InSync: l.InSync, Sticky: l.Sticky,
 		Alone: d.alone, Forced: l.Forced, Peers: c.copies(v, l.Eligible)}}
-	f.Grant = l.Epoch
+	f.Grant, f.ProbeDisk = l.Epoch, c.peers[l.Holder.Node].said[v.no].DiskStalled
 	if d.told.Holder == holder && d.told.Gen == l.Gen && d.told.Epoch != 0 || d.told.Epoch == l.Epoch {
 		f.Grant = d.told.Grant // nothing but Bumps since
 	}
@@ -265,7 +268,7 @@ func (c *Core) lost(v *service, n cluster.MemberNo) string {
 		return fmt.Sprintf("%s cannot store further writes: %s", name, r.Failed)
 	case own >= beats && (wait > 0 || own >= lostStream):
 		return fmt.Sprintf("%s has been unreachable from %s for %s and its replica is not responding", name, c.st.MemberName(c.self), min(own, time.Hour).Round(time.Millisecond))
-	case wait >= c.streamLimit(v):
+	case wait >= c.streamLimit(v) && c.now >= v.data.keepStandbysUntil:
 		return fmt.Sprintf("the replica on %s has not responded for %s", name, wait.Round(time.Millisecond))
 	}
 	return ""
@@ -427,17 +430,19 @@ func (c *Core) onDiskFailed(e DiskFailed) {
 	if v == nil || e.Grant != 0 && e.Grant != v.data.told.Grant || e.Ended && (!v.holder.Renews() || v.closing) {
 		return // a server that ends with its tenure is no news
 	}
+	to := c.successor(v)
+	if e.Hung && c.sharesHang(v, to) {
+		return // disk-slow is active on both nodes
+	}
 	news := alarm.DiskFailed.Do(e.Remedy).Of(c.name(v), e.Text)
 	c.do(Alarm{Alarm: news})
 	if !v.holder.Renews() || v.closing {
 		return
 	}
-	to := c.successor(v)
-	if to == nil && !e.Ended {
-		v.data.failed = e.Text
+	if v.data.outlastsHang = to == nil && e.Hung; to == nil && !e.Ended {
 		return
 	}
-	if !e.Ended && c.view().NeedsApproval(c.facts(v)) {
+	if !e.Ended && !e.Hung && c.view().NeedsApproval(c.facts(v)) {
 		v.data.suspectIn = v.data.told.Grant
 	}
 	c.failOver(v, strings.Replace(news.Text, "this node", "node "+c.State().MemberName(c.self), 1), to) // every member shows this reason

@@ -32,3 +32,15 @@ func (c *Core) recordFailedStart(v *service, s *state.Service) {
 		c.tell(cmd)
 	}
 }
+
+// noteFailing tracks how long a service has been failing on this node, for the retry at the failover limit.
+func (c *Core) noteFailing(h Health) {
+	v := c.find(h.Service)
+	switch failing := h.GaveUp != "" || h.Leave != "" || h.Retrying != ""; {
+	case v == nil:
+	case failing && v.failing == 0:
+		v.failing = c.now
+	case !failing && h.Ready:
+		v.failing = 0
+	}
+}

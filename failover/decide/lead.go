@@ -58,7 +58,10 @@ func (c *Core) facts(v *service) *plan.Service {
 	if s.Lock.Eligible.Without(s.Lock.Holder.Node).Len() > 1 { // otherwise there is no choice
 		out.StartFailed = c.startFailedOn(s.Name)
 	}
-	out.Since = c.now.Sub(v.learned)
+	out.Since, out.Interrupted = c.now.Sub(v.learned), c.wasInterrupted(v, s.Lock.Holder.Node)
+	if v.failing != 0 {
+		out.FailingFor = min(c.now.Sub(v.failing), out.Since)
+	}
 	within := 10 * time.Minute
 	if all := c.st.Compiled(); all != nil {
 		within = all.FailoversWithin
@@ -165,15 +168,10 @@ func (c *Core) decide(view *plan.View, v *service) {
 		return
 	}
 	f := c.facts(v)
-	f.AwaitTarget = c.awaitsTarget(view, v, f)
+	f.AwaitTarget, f.AwaitHolder = c.awaitsTarget(view, v, f), c.awaitsHolder(view, v, f)
 	d := view.Decide(f)
 	v.verdict, v.data.awaited = d.Sentence, d.Awaited
 	switch {
-	case d.Hold && !v.holding && !f.Lock.Held:
-		v.holding, v.move = true, nil
-		c.propose(&state.Command{Reason: d.Sentence, Desired: &state.Desired{Service: f.Name, Want: "hold"},
-			Decision: &state.Decision{Kind: "hold", Service: f.Name, OrderedBy: "policy", Sentence: d.Sentence, Outcome: "done", Seen: c.seen(v)}},
-			func(*Core, state.Outcome, error) { v.holding = false })
 	case !d.Move:
 		v.move = nil
 	case v.move != nil && v.move.coord.To == d.To && v.move.coord.Epoch == f.Lock.Epoch:
@@ -403,7 +401,7 @@ func (c *Core) policy() string {
 
 func (c *Core) dropMoves() {
 	for _, v := range c.svcs {
-		v.move, v.closer, v.holding, v.verdict, v.data.awaited, v.excluded = nil, nil, false, "", 0, 0
+		v.move, v.closer, v.verdict, v.data.awaited, v.excluded, v.unserved = nil, nil, "", 0, 0, 0
 	}
 	c.settling, c.indirectSince = false, 0
 }

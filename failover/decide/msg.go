@@ -79,6 +79,8 @@ type Report struct {
 	Unverified bool `pb:"15"` // see plan.Report; never set together with Serving, so it needs no further space
 
 	VerifyFailed bool `pb:"16"` // see plan.Report
+
+	DiskStalled bool `pb:"20"` // see plan.Report
 }
 
 // Renew asks voters to extend the sender's leases. Sent is by the sender's clock and comes back in the Ack.

@@ -28,6 +28,7 @@ type peer struct {
 func (c *Core) Step(now cluster.Instant, wall int64, ev Event) []Action {
 	c.now, c.wall = now, wall
 	c.expire()
+	c.noteStall()
 	switch e := ev.(type) {
 	case Tick:
 		c.followed = false
@@ -61,6 +62,7 @@ func (c *Core) Step(now cluster.Instant, wall int64, ev Event) []Action {
 	case MadeAnew:
 		c.onMadeAnew(e)
 	case Health:
+		c.noteFailing(e)
 		c.onHealth(e)
 	case *Order:
 		c.onOrder(e)
@@ -74,6 +76,8 @@ func (c *Core) Step(now cluster.Instant, wall int64, ev Event) []Action {
 		c.onHigherEpoch(e)
 	case DiskFailed:
 		c.onDiskFailed(e)
+	case DiskStalled:
+		c.onDiskStalled(e)
 	case ShuttingDown:
 		c.onShuttingDown(e)
 	case Draining:
@@ -263,6 +267,8 @@ func (c *Core) silences() {
 	}
 	if _, _, _, ok := c.Quorum(); ok {
 		c.quorumAt = c.now
+	} else if c.quorumAt != 0 {
+		c.interrupted = c.now
 	}
 }
 
@@ -285,6 +291,9 @@ func (c *Core) onBeat(from cluster.MemberNo, b *Beat) {
 		s := c.st.Service(r.Service)
 		if s != nil && v != nil {
 			c.noteReadiness(v, s, from, &r)
+			if s.Lock.Holder.Node == from && r.DiskStalled != v.data.told.ProbeDisk {
+				c.tellFacts(v)
+			}
 		}
 		if s != nil && s.Lock.Holder.Node == from && s.Lock.Epoch == r.Epoch && !r.Serving {
 			c.nextPlan = c.now // its tenure has ended

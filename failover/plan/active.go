@@ -38,13 +38,13 @@ func (v *View) Leave(s *Service, a Active) (to *Member, kind, why string) {
 		return nil, "", ""
 	case s.Approved && v.StaleSuccessor(s) != nil:
 		return v.StaleSuccessor(s), "failover", orElse(a.GaveUp, "the service has failed")
-	case a.GaveUp != "" && v.asks(s) == "" && !v.Spent(s):
+	case a.GaveUp != "" && v.asks(s) == "" && s.FailingFor >= v.RetryAfter(s):
 		to := v.other(s.unstuck())
 		if to == nil {
 			return nil, "", ""
 		}
 		return to, "failover", a.GaveUp
-	case a.Unreached != "" && v.asks(s) == "" && !v.Spent(s):
+	case a.Unreached != "" && v.asks(s) == "" && s.FailingFor >= v.RetryAfter(s):
 		// Whoever is not ready may be cut off by the same switch: then it is better to stay.
 		if to := v.other(s.unstuck()); to != nil && s.Reports[to.No].Ready {
 			return to, "failover", a.Unreached

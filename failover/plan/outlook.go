@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/hanode/hanode/cluster"
@@ -24,7 +23,7 @@ const (
 type Outlook struct {
 	Fate      Fate
 	Protected bool
-	Spent     bool     // a node could take over, but the failover limit is reached
+	Spent     bool     // a node could take over, but the failover limit delays that unless the active node is lost
 	Blind     bool     // this member lacks an input of the decision
 	Text      string   // "automatic failover to b", "DOWN until a returns"
 	Reasons   []string // no-standby, standby-behind, witness-lost, no-spare-vote, approval-needed, paused, held, start-order
@@ -53,6 +52,9 @@ func (v *View) Outlook(s *Service) Outlook {
 	}
 	o, behind := v.candidate(s, next), v.catchingUp(s)
 	o.Reasons = v.obstacles(s, v.Member(o.Standby), behind)
+	if o.Spent = v.Spent(s) && next != nil && v.carries(next, active) && !d.Blocked; o.Spent {
+		o.Reasons = append(o.Reasons, "held")
+	}
 	switch {
 	case s.Lock.Held:
 		o.Fate, o.Text = FateHeld, "held: failover limit reached"
@@ -61,9 +63,8 @@ func (v *View) Outlook(s *Service) Outlook {
 		if m := v.awaitedUndrain(s); m != nil {
 			o.Text = "DOWN until " + m.Name + " is undrained"
 		}
-	case d.Hold:
-		o.Fate, o.Spent, o.Text = FateHeld, true, fmt.Sprintf("held: %d recent failovers", s.Moves)
-		o.Reasons = append(o.Reasons, "held")
+	case o.Spent && s.Untracked != 0:
+		o.Fate, o.Text, o.Blind = FateUnknown, "unknown: an older release may hold it", true
 	case d.Blocked:
 		o.Fate, o.Text = FateManual, "manual failover to "+next.Name
 		if len(s.Spec.Approvers) > 0 && !s.Paused && s.Spec.Failover != "manual" {

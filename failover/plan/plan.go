@@ -52,6 +52,7 @@ type Report struct {
 	Unverified  bool // the verification of this standby has no result yet; no decision depends on it
 
 	VerifyFailed bool // the verification of this standby has found that a start would probably fail
+	DiskStalled  bool // the disk of its replica is keeping a request waiting
 }
 
 // Service is everything that is known of one service.
@@ -79,6 +80,10 @@ type Service struct {
 	Detached    cluster.MemberSet // nodes whose replica is not replicating; known only on the active node
 
 	AwaitTarget bool // Target cannot take over now, but the leader is still waiting for it
+	AwaitHolder bool // the leader is still waiting for the holder, if it prefers that node
+	Interrupted bool // this member has just been without a quorum too, so the holder need not be at fault
+
+	FailingFor time.Duration // without a break; known only on the active node
 
 	Lag       map[cluster.MemberNo]int64 // bytes that each other copy of the data lacks, on the active
 	RunsAsync bool                       // all volumes were asynchronous when this tenure began; known only on the active node
@@ -133,7 +138,6 @@ type Verdict struct {
 	Kind      string            // start, failover, switchover, failback, drain, return
 	Automatic bool              // counts for the damping
 	GaveUp    bool              // the active node handed the service over on its own initiative
-	Hold      bool              // too many automatic failovers: hold the service
 	Blocked   bool              // it stays down until an operator acts or a replica is repaired
 	Awaited   cluster.MemberNo  // gets the service as soon as its replica is open
 	Sentence  string            // the reason, for people: why it moves, or why it does not
@@ -205,7 +209,7 @@ func (v *View) Decide(s *Service) Verdict {
 	switch {
 	case s.Lock.Held:
 		return Verdict{Blocked: true, Sentence: "held: " + s.HeldWhy + ". To reset the limit, run hanode service clear " + s.Name}
-	case s.Paused && s.hasRun() && !planned && !s.Approved:
+	case s.Paused && s.hasRun() && !planned && !s.Approved && !v.resumesWhilePaused(s):
 		return Verdict{Blocked: true, Sentence: "automatic failover is paused"}
 	case s.hasRun() && !planned && v.asks(s) != "" && !v.mayReturn(s):
 		if to, whyNot := v.choose(s); to == nil && s.holderLostReplica() { // an approval would not help
@@ -218,15 +222,19 @@ func (v *View) Decide(s *Service) Verdict {
 		return Verdict{Sentence: "waiting for the target of the move: " + v.ExcludesTarget(s)}
 	}
 	to, whyNot := v.choose(s)
-	if automatic && to != nil && to.No != h.Node && v.Spent(s) {
-		return Verdict{Hold: true, Sentence: fmt.Sprintf("failover limit reached (recent automatic failovers: %d)", s.Moves)}
-	}
-	if s.hasRun() && !planned && v.asks(s) != "" {
-		to, whyNot, automatic = v.Member(h.Node), nil, false
-	}
-	if to == nil {
+	prefersHolder := automatic && !planned && v.prefersHolder(s)
+	switch {
+	case s.hasRun() && !planned && (v.asks(s) != "" || s.Paused && !s.Approved), prefersHolder && v.resumesAtOnce(s):
+		to, whyNot = holder, nil
+	case to == nil:
 		return v.noCandidate(s, whyNot)
+	case to.No == h.Node:
+	case prefersHolder && s.AwaitHolder:
+		return Verdict{Sentence: "waiting for " + holder.Name + " to resume the service"}
+	case automatic && v.failsOverTooSoon(s):
+		return Verdict{Sentence: fmt.Sprintf("the failover limit is reached, so %s takes over after a pause of a few seconds", to.Name)}
 	}
+	automatic = automatic && (planned || !s.Interrupted)
 	if why := s.lacksTicket(to); why != "" {
 		return Verdict{Sentence: why}
 	}
@@ -234,7 +242,7 @@ func (v *View) Decide(s *Service) Verdict {
 		return Verdict{Sentence: "waiting for " + v.name(heir) + ", which was chosen to start the service at this site"}
 	}
 	if why := v.awaitsReplica(s, to); why != "" {
-		return Verdict{Awaited: to.No, Blocked: !planned && s.Kind != "stop" && v.asks(s) != "", Sentence: why}
+		return Verdict{Awaited: to.No, Blocked: !planned && s.Kind != "stop" && (v.asks(s) != "" || s.Paused && !s.Approved), Sentence: why}
 	}
 	if why := s.waitsForTurn(planned && s.Kind != KindSiteMove); why != "" {
 		return Verdict{Sentence: why}
@@ -276,9 +284,6 @@ func (v *View) ExcludesTarget(s *Service) string {
 	return why
 }
 
-// Spent says that the service has failed over so often of late that the next time holds it.
-func (v *View) Spent(s *Service) bool { return v.Damping > 0 && s.Moves >= v.Damping }
-
 // tell words the reason.
 func (v *View) tell(out *Verdict, s *Service, holder, to *Member) {
 	h := s.Lock.Holder
@@ -302,6 +307,9 @@ func (v *View) tell(out *Verdict, s *Service, holder, to *Member) {
 	case to.No == h.Node:
 		out.Kind, out.Automatic = "return", false
 		out.Sentence = fmt.Sprintf("%s was the previous active node and has resumed the service", to.Name)
+		if s.Interrupted && s.Kind == "" {
+			out.Sentence += " after the cluster regained its quorum"
+		}
 		if s.Released && s.Kind == "restart" {
 			out.Sentence = fmt.Sprintf("%s was restarted on %s because %s", s.Name, to.Name, s.Why)
 		}

@@ -87,7 +87,7 @@ func TestDecideInTheSituationsOfTheProtocol(t *testing.T) {
 			s.Reports[a] = Report{Ready: true}
 		}, a, "return", false, cluster.SetOf(a, b, w), "a was the previous active node and has resumed"},
 		{"(e') held by an operator", w, func(v *View, s *Service) { v.silent(a); s.Lock.Held, s.HeldWhy = true, "maintenance" }, 0, "", false, 0, "held: maintenance. To reset the limit, run hanode service clear web"},
-		{"(g) too many failovers of late", w, func(v *View, s *Service) { v.silent(a); s.Moves = 3 }, 0, "", false, 0, "failover limit reached"},
+		{"(g) too many failovers of late", w, func(v *View, s *Service) { v.silent(a); s.Moves = 3 }, b, "failover", true, cluster.SetOf(b, w), "unreachable"},
 		{"(g) too many failovers of late, and only the active itself can go on", w, func(v *View, s *Service) {
 			v.silent(b)
 			v.Member(a).Inc, v.Group.Admitted[a].Inc = 2, 2
@@ -99,7 +99,7 @@ func TestDecideInTheSituationsOfTheProtocol(t *testing.T) {
 		}, b, "drain", false, cluster.SetOf(a, b, w), "after a gave it up: a is drained"}, // older nodes match this phrase: see api.LegacyGaveUp
 		{"(g) moved often of late, and its processes have failed again", w, func(v *View, s *Service) {
 			s.Released, s.Target, s.Kind, s.By, s.Why, s.Moves = true, b, "failover", "policy", "exit status 1", 3
-		}, 0, "", false, 0, "failover limit reached"},
+		}, 0, "", false, 0, "after a pause"},
 		{"(g) a fenced active that released", w, func(v *View, s *Service) {
 			s.Released, s.Why = true, "no voter has renewed its lease in time"
 			s.Reports[a] = Report{Epoch: 4, Ready: true}
@@ -344,7 +344,8 @@ func TestTheOutlookSaysWhatHappensIfTheActiveDies(t *testing.T) {
 		{"the standby is behind", func(v *View, s *Service) { s.Lock.Data, s.Lock.InSync = true, cluster.SetOf(a) }, false, "DOWN until a returns", "standby-behind"},
 		{"paused", func(v *View, s *Service) { s.Paused = true }, false, "manual failover to b", "paused"},
 		{"manual", func(v *View, s *Service) { s.Spec.Failover = "manual" }, false, "manual failover to b", "approval-needed"},
-		{"the next failover would hold it", func(v *View, s *Service) { s.Moves = 3 }, false, "held: 3 recent failovers", "held"},
+		{"at the failover limit", func(v *View, s *Service) { s.Moves = 3 }, false, "automatic failover to b", "held"},
+		{"and an older member may lead", func(v *View, s *Service) { s.Moves, s.Untracked = 3, cluster.SetOf(w) }, false, "unknown: an older release may hold it", "held"},
 		{"and the standby is silent", func(v *View, s *Service) { s.Moves = 3; v.silent(b) }, false, "DOWN until a returns", "no-standby"},
 		{"and a person is asked anyway", func(v *View, s *Service) { s.Moves, s.Spec.Failover = 3, "manual" }, false, "manual failover to b", "approval-needed"},
 		{"held", func(v *View, s *Service) { s.Lock.Held, s.HeldWhy = true, "maintenance" }, false, "held: failover limit reached", "held"},

@@ -84,6 +84,7 @@ func (v *View) without(node cluster.MemberNo) *View {
 func (v *View) afterFailure(s *Service) *Service {
 	out := *s
 	out.Stopped, out.Released, out.Kind, out.AwaitTarget = false, false, "", false
+	out.AwaitHolder, out.Interrupted = false, false
 	out.Siblings = slices.Clone(s.Siblings)
 	for i, o := range out.Siblings {
 		if n := v.neighbour(o.Name); n != nil && n.Facts != nil && n.Active == 0 {

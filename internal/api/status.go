@@ -1,9 +1,7 @@
 package api
 
 import (
-	"fmt"
 	"slices"
-	"time"
 
 	"github.com/hanode/hanode/failover/claim"
 )
@@ -363,23 +361,6 @@ func DownUntil(node string) string { return "DOWN until " + node + " returns" }
 
 // OthersGoOn is the value of a service that runs everywhere.
 const OthersGoOn = "other nodes keep serving"
-
-// HeldAfter is the value of a service that moved too often.
-func HeldAfter(failovers int, within time.Duration) string {
-	return fmt.Sprintf("held: %s in %s", Counted(int64(failovers), "failover"), shortDuration(within))
-}
-
-// shortDuration is exact, and part of a released JSON value. Other text uses human.Duration.
-func shortDuration(d time.Duration) string {
-	switch {
-	case d >= time.Hour && d%time.Hour == 0:
-		return fmt.Sprintf("%d h", d/time.Hour)
-	case d >= time.Minute && d%time.Minute == 0:
-		return fmt.Sprintf("%d min", d/time.Minute)
-	default:
-		return fmt.Sprintf("%d s", d/time.Second)
-	}
-}
 
 // NoMember is the From or To of a decision where there is no such member.
 const NoMember = "nobody"

@@ -54,12 +54,13 @@ type works struct {
 	delivered delivered
 	disk      calls // on the journal and the trees
 
-	tenure    atomic.Pointer[cluster.Tenure] // in which operations may be done; nil: this copy does not lead, or does no more
-	suspended atomic.Uint64
-	fenced    atomic.Bool
-	remounted atomic.Bool  // Status.Remounted
-	holdFrom  atomic.Int64 // Facts.HoldFrom
-	hungAfter atomic.Int64 // Facts.DiskHung
+	tenure      atomic.Pointer[cluster.Tenure] // in which operations may be done; nil: this copy does not lead, or does no more
+	suspended   atomic.Uint64
+	fenced      atomic.Bool
+	remounted   atomic.Bool  // Status.Remounted
+	holdFrom    atomic.Int64 // Facts.HoldFrom
+	hungAfter   atomic.Int64 // Facts.DiskHung
+	probeWanted atomic.Bool  // Facts.ProbeDisk
 
 	mu      sync.Mutex
 	facts   cluster.Facts
@@ -301,6 +302,7 @@ var (
 
 // SetFacts takes what the log says.
 func (w *works) SetFacts(f cluster.Facts) {
+	w.probeWanted.Store(f.ProbeDisk)
 	w.mu.Lock()
 	w.facts = f
 	if f.Gen != w.wantsAt {

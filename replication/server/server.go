@@ -26,6 +26,8 @@ const Subcommand = "volume-server"
 
 // Events is what a volume server tells the daemon. Each is called by one goroutine, which must not be held up.
 type Events struct {
+	Stalled func(bool) // the disk has begun or ceased to keep requests waiting
+
 	Replica  func(cluster.Copy)
 	CaughtUp func(cluster.CaughtUp)
 	Dial     func(cluster.MemberNo, link.Channel) // link.Site: the active of the other site, whatever its number
@@ -225,6 +227,8 @@ func (s *Server) event(m message) {
 		e.Rewound(*m.Rewound)
 	case m.Kind == kindHigher && e.Higher != nil:
 		e.Higher(m.Epoch)
+	case m.Kind == kindStalled && e.Stalled != nil:
+		e.Stalled(m.Text != "")
 	case m.Kind == kindFailed && e.Failed != nil:
 		e.Failed(m.Text)
 	case m.Kind == kindDeposed && e.Deposed != nil:

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -20,6 +22,8 @@ const (
 	diskSlow = 200 * time.Millisecond // an alarm
 	diskCalm = 5 * time.Second        // without a slow call, until the alarm ends
 	diskHung = 2 * time.Second        // the service is given to a standby that holds everything, if there is one; Facts.DiskHung replaces it
+
+	stallOutlasts = 500 * time.Millisecond
 )
 
 // To remove or cut off a large file takes a sound disk long, and the standby's just as long. The clock of such a call starts later.
@@ -101,13 +105,29 @@ func (w *works) unanswered(d time.Duration) string {
 	for _, v := range w.start.Volumes {
 		dirs = append(dirs, v.Backing)
 	}
-	return fmt.Sprintf("the disk holding %s has not responded for %s", strings.Join(dirs, " or "), human.Duration(d))
+	return fmt.Sprintf("the disk holding %s%s%s", strings.Join(dirs, " or "), notResponding, human.Duration(d))
+}
+
+const notResponding = " has not responded for "
+
+// IsHang reports whether the text of Events.Failed is about a disk that has returned no error.
+func IsHang(text string) bool { return strings.Contains(text, notResponding) }
+
+// probeDisk writes to the disk of a standby, which may otherwise be idle while the active node is stalled. Only the duration matters.
+func (w *works) probeDisk() {
+	dir := filepath.Join(w.state.Dir, "journal")
+	_ = w.disk.during(func() error {
+		return errors.Join(os.Chtimes(dir, time.Time{}, time.Now()), w.state.FS.SyncDir(dir))
+	})
 }
 
 // slowness is the state of the alarm disk-slow: the time that is left until it ends.
 type slowness time.Duration
 
 func (s slowness) active() bool { return s > 0 }
+
+// stalled outlasts the slow call a little, because two disks do not recover from a shared stall at the same instant.
+func (s slowness) stalled() bool { return s > slowness(diskCalm-stallOutlasts) }
 
 // tick takes the age of the oldest call once per diskTick, and reports whether the alarm has begun or ended.
 func (s *slowness) tick(oldest time.Duration) (changed bool) {
@@ -125,6 +145,7 @@ func (w *works) watchDisk(ctx context.Context) {
 	t := time.NewTicker(diskTick)
 	defer t.Stop()
 	var slow slowness
+	var wasSlow bool // since the probes began
 	var next time.Duration // the age at which a call that was reported as hung is reported again
 	for {
 		select {
@@ -133,13 +154,23 @@ func (w *works) watchDisk(ctx context.Context) {
 		case <-t.C:
 		}
 		w.disk.tick.Add(1)
-		d := w.disk.longest()
+		// Probing ends with the first slow call, or a merely slow disk would look stalled all the time.
+		wanted := w.probeWanted.Load()
+		if wasSlow = wanted && (wasSlow || w.disk.longest() >= diskSlow); wanted && !wasSlow && w.disk.longest() == 0 {
+			go w.probeDisk()
+		}
+		d, wasStalled := w.disk.longest(), slow.stalled()
 		if slow.tick(d) {
 			text := ""
 			if slow.active() {
 				text = w.unanswered(d)
 			}
 			w.h.event(message{Kind: kindAlarm, Err: "disk-slow", Text: text})
+		}
+		if slow.stalled() && !wasStalled {
+			w.h.event(message{Kind: kindStalled, Text: w.unanswered(d)})
+		} else if wasStalled && !slow.stalled() {
+			w.h.event(message{Kind: kindStalled})
 		}
 		if d < cmp.Or(time.Duration(w.hungAfter.Load()), diskHung) {
 			next = 0

@@ -72,6 +72,7 @@ const (
 	kindCaughtUp = "caught-up"
 	kindDial     = "dial"
 	kindHigher   = "higher-epoch"
+	kindStalled  = "disk-stalled" // Text is empty at the end of the stall
 	kindFailed   = "disk-failed"
 	kindDeposed  = "deposed"
 	kindClosed   = "closed" // a dialled connection is over

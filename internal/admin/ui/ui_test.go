@@ -148,7 +148,7 @@ func down(s *api.Status) {
 
 func held(s *api.Status) {
 	db := degrade(s, api.ReasonHeld)
-	db.State, db.IfActiveFails = api.StateHeld, api.HeldAfter(3, 10*time.Minute)
+	db.State, db.IfActiveFails = api.StateHeld, "held: 3 failovers in 10 min"
 	db.Operator = &api.OperatorState{State: "held", By: "policy", Since: ago(2 * time.Minute), Reason: "failover limit reached (recent automatic failovers: 3)"}
 	db.LastMove = &api.LastMove{Decision: "D-240", Kind: "failover", From: "b", To: "a", At: ago(2 * time.Minute), OutageMs: ms(301 * time.Millisecond), ReadyMs: -1,
 		ReadyBy: "postgres", Reason: "the check sql failed on b for 3 s after two restarts"}

@@ -77,7 +77,7 @@ func shop() *replay {
 	db.LastMove = &api.LastMove{Decision: "D-231", Kind: "failover", From: "a", To: "b", At: db.Since, OutageMs: ms(268), ReadyMs: ms(4100), ReadyBy: "postgres", Reason: "b took over because a, the active, was heard by nobody for 150 ms"}
 	web.Name, web.Volumes, web.Epoch, web.Identity = "web", nil, 3, []api.Identity{{Address: "10.0.0.51/24", Interface: "ens3", State: "announced"}}
 	web.Checks, web.Processes = []api.Check{{Name: "http", State: "ok", Output: "200 OK", TookMs: ms(2), From: "a"}}, []api.Process{{Name: "nginx", State: "running"}}
-	mail.Name, mail.Volumes, mail.State, mail.Protection, mail.Active, mail.Standby, mail.IfActiveFails = "mail", nil, api.StateHeld, api.Down, "", "", api.HeldAfter(3, 10*time.Minute)
+	mail.Name, mail.Volumes, mail.State, mail.Protection, mail.Active, mail.Standby, mail.IfActiveFails = "mail", nil, api.StateHeld, api.Down, "", "", "held: 3 failovers in 10 min"
 	mail.ProtectionReasons, mail.Operator = []string{api.ReasonHeld}, &api.OperatorState{State: "held", By: "policy", Reason: "it moved 3 times within 10 min"}
 	mail.Checks = []api.Check{{Name: "smtp", State: "failing", Output: "421 too many connections", From: "b"}}
 	s.Services = []api.Service{*db, web, mail}

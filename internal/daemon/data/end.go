@@ -55,6 +55,7 @@ func (v *Copy) over(srv *server.Server) (ordered bool) {
 	v.mu.Unlock()
 	v.reportReplica()
 	v.set(false, alarm.DiskSlow, "") // the next server knows nothing of this alarm, and would never end it
+	v.Member.Step(decide.DiskStalled{Service: v.No})
 	if v.Group != nil {
 		if err := v.Group.Kill(); err != nil { // nobody but it should be there
 			v.Log.Debug("cgroup", "service", v.Service, "err", err)

@@ -39,7 +39,7 @@ func (v *Copy) events(terms *cluster.ServiceSpec) server.Events {
 			v.mu.Unlock()
 			if grant != 0 {
 				text, remedy := failure(text)
-				step(decide.DiskFailed{Service: no, Grant: grant, Text: text, Remedy: remedy})
+				step(decide.DiskFailed{Service: no, Grant: grant, Text: text, Remedy: remedy, Hung: server.IsHang(text)})
 				return
 			}
 			v.copyFailed(text)
@@ -61,7 +61,8 @@ func (v *Copy) events(terms *cluster.ServiceSpec) server.Events {
 				}()
 			}
 		},
-		Closed: v.closed,
+		Closed:  v.closed,
+		Stalled: func(stalled bool) { step(decide.DiskStalled{Service: no, Stalled: stalled}) },
 		Alarm: func(code, text string) {
 			if code == alarm.DiskSlow.Code { // the only one that it knows of before its status does
 				v.set(text != "", alarm.DiskSlow, text)

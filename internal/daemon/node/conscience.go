@@ -163,7 +163,7 @@ func (n *Node) giveAway(ctx context.Context, no cluster.ServiceNo, epoch uint64,
 			return standby{}
 		}
 		// A switchover checks its own target, so a doubt about the failover is no reason to stay.
-		if o := look.Outlook; o.Fate != plan.FateFailover && o.Fate != plan.FateUnknown && !o.Spent {
+		if o := look.Outlook; o.Fate != plan.FateFailover && o.Fate != plan.FateUnknown {
 			return standby{}
 		}
 		return standby{look.Outlook.Standby, c.State().MemberName(look.Outlook.Standby)}

@@ -88,7 +88,7 @@ func outageOf(self string, c *snapshot.Detail, view *plan.View, s *state.Service
 	d, holder := view.Decide(f), f.Reports[s.Lock.Holder.Node]
 	failedThere := holder.Serving && holder.Unhealthy && !f.Released
 	switch {
-	case s.Lock.Held, failedThere && next != nil && view.Spent(f) && !f.Stale(next.No):
+	case s.Lock.Held, failedThere && next != nil && view.Spent(f) && !look.Moving && !f.Paused && !view.NeedsApproval(f) && !f.Stale(next.No):
 		o.unblockWith("Reset the failover limit", api.OpService.Command(api.ServiceRequest{Action: api.ActionClear, Service: s.Name}))
 	case look.Unfenced != "":
 		o.unblockWith("Power "+look.Unfenced+" off manually, then confirm that it is off", api.OpFenceConfirm.Command(api.FenceRequest{Node: look.Unfenced}))

@@ -65,9 +65,6 @@ func ServiceStatus(c *snapshot.Detail, view *plan.View, s *state.Service) api.Se
 	}
 	out.SetOutlook(api.Outlook(o.Fate), o.Text)
 	out.ProtectionReasons = o.Reasons
-	if o.Spent {
-		out.SetOutlook(api.OutlookHeld, api.HeldAfter(f.Moves, c.State().Compiled().FailoversWithin))
-	}
 	_, total, _, quorum := c.Quorum()
 	isolated := !alive && !quorum && out.State != api.StateHeld && out.State != api.StateStopped && missing(c.Snapshot) != ""
 	spareVote := hasSpareVote(c, view, h.Node)
@@ -152,7 +149,7 @@ func ServiceStatus(c *snapshot.Detail, view *plan.View, s *state.Service) api.Se
 	case look.FenceNote != "":
 		out.Note = look.FenceNote
 	case o.Spent:
-		out.Note = spentText(s, c.State().Compiled())
+		out.Note = spentText(s, c.State().Compiled(), view.RetryAfter(f))
 	case out.StandbyState == "down" && o.Protected:
 		out.Note = "the standby on " + out.Standby + " is not ready, so a failover would have to wait for it to start"
 	}
@@ -193,12 +190,13 @@ func withoutQuorumText(view *plan.View, f *plan.Service, pinned bool) string {
 }
 
 // spentText says of a service that has failed over as often as it may what that means, and when it ends.
-func spentText(s *state.Service, spec *cluster.Spec) string {
+func spentText(s *state.Service, spec *cluster.Spec, retry time.Duration) string {
 	until := ""
 	if n := len(s.Moves) - spec.MaxFailovers; n >= 0 && n < len(s.Moves) {
 		until = " The limit resets automatically at " + time.UnixMilli(s.Moves[n]).Add(spec.FailoversWithin).Format("15:04:05 MST") + "."
 	}
-	return fmt.Sprintf("Failover limit reached (%d within %s). The service is running, but the next failure will leave it down.%s To reset it now, run hanode service clear %s", spec.MaxFailovers, human.Duration(spec.FailoversWithin), until, s.Name)
+	return fmt.Sprintf("Failover limit reached (%d within %s). If the program fails, it is restarted in place for %s before it fails over.%s To reset it now, run hanode service clear %s",
+		spec.MaxFailovers, human.Duration(spec.FailoversWithin), human.Duration(retry), until, s.Name)
 }
 
 func witnessVotes(s *state.State) bool {

@@ -86,7 +86,7 @@ func cuts() []situation {
 			p.must(p.bed.world.Heal(p.ctx))
 			p.now() // it may have moved once
 		}},
-		{name: "g: an active that flaps is held, and cleared by order", moves: false, play: flapping},
+		{name: "g: an active that flaps reaches the limit, and still fails over", moves: false, play: flapping},
 	}
 }
 
@@ -153,7 +153,7 @@ func isolated(p *play) {
 	p.until(p.active+" knows the new active node", tier.Timeout(2*time.Second), func() bool { return p.ask(p.active).active() == p.standby })
 }
 
-// flapping isolates whoever is active again and again: after two automatic failovers the service is held, and an operator gets it going.
+// flapping isolates whoever is active again and again: the limit of two failovers does not prevent the third.
 func flapping(p *play) {
 	_, err := p.command(p.ctx, nodeA, "service", "clear", serviceName, "--yes") // earlier situations moved it often
 	p.must(err)
@@ -165,28 +165,16 @@ func flapping(p *play) {
 		p.must(p.bed.world.Isolate(p.ctx, p.active))
 		p.takenOver(at)
 		p.must(p.bed.world.Heal(p.ctx))
-		p.until("all is well, or the next failover is said to hold it", protectedWithin, func() bool {
+		p.until("all is well, or the limit is reached", protectedWithin, func() bool {
 			st := p.ask(p.standby)
 			return st.protection() == "protected" || st.protection() == "degraded" && slices.Equal(st.reasons(), []string{"held"})
 		})
 		p.now()
 	}
-	p.prints(p.active, []string{"held: 2 failovers in 10 min"}, "status")
-	p.must(p.bed.world.Isolate(p.ctx, p.active))
-	p.until("held", 30*time.Second, func() bool {
-		st := p.ask(p.standby)
-		return len(st.Services) == 1 && st.Services[0].State == "held"
-	})
+	p.prints(p.active, []string{"Failover limit reached"}, "status")
 	at := probe.Now()
-	p.outlastLease()
-	p.unserved(at, probe.Now())
-	p.explained(p.standby, "failover limit reached (recent automatic failovers: 2)", "hanode service clear "+serviceName)
-	st := p.ask(p.standby)
-	p.check(slices.Contains(st.reasons(), "held") && st.protection() == "down", "held, it is %s %v", st.protection(), st.reasons())
-	p.alarmed(p.standby, "held", 30*time.Second)
-	_, err = p.command(p.ctx, p.standby, "service", "clear", serviceName, "--yes")
-	p.must(err)
-	p.servedBy(p.standby, at, 30*time.Second)
+	p.must(p.bed.world.Isolate(p.ctx, p.active))
+	p.takenOver(at)
 	p.check(!strings.Contains(p.said(p.standby), "panic"), "a panic")
 	p.must(p.bed.world.Heal(p.ctx))
 	p.maxFailovers = 0

@@ -149,24 +149,6 @@ var ways = map[string]func(*lost){
 		l.types(nodeA, "hanode wait slow --for protected --timeout 30s")
 		l.types(nodeA, "hanode apply --remove slow web.hcl --yes")
 	},
-	"service held": func(l *lost) {
-		l.applies("damped.hcl", func(s string) string {
-			return strings.Replace(s, `profile = "fast"`, "profile = \"fast\"\n  max_failovers = 1", 1)
-		})
-		for _, on := range []string{nodeA, nodeB} {
-			if st := l.sees(nodeA, "hanode status --json", `"services"`, 30*time.Second); strings.Contains(st, `"state":"held"`) {
-				break
-			}
-			l.sh(on, "kill -9 $(cat /run/unit-hanode.pid)")
-			l.sees(witnessOr(on), "hanode status --json", `"epoch"`, 30*time.Second)
-			must(l.T, sleep(l.ctx, time.Second))
-			l.sh(on, "systemctl start hanode")
-			l.sees(on, "hanode status", "quorum 3/3", 30*time.Second)
-		}
-		l.opens("Failover limit reached").rest()
-		l.out(0, nodeA, "SERVICE", "web")
-		l.types(nodeA, "hanode apply web.hcl")
-	},
 	"service failed, after approval": func(l *lost) {
 		l.applies("asked.hcl", func(s string) string {
 			return strings.Replace(s, `nodes = ["a", "b"]`, "nodes = [\"a\", \"b\"]\n  approvers = [\"root\"]", 1)
@@ -240,8 +222,6 @@ var ways = map[string]func(*lost){
 // needNone are the states out of which nobody has to be led, and those that another row leads out of.
 var needNone = []string{"cluster PROTECTED", "cluster DEGRADED", "cluster DOWN", "service active"}
 
-func witnessOr(not string) string { return otherNode(not) }
-
 // applies a spec that was made of the quick start's.
 func (l *lost) applies(name string, change func(string) string) {
 	l.Helper()
@@ -262,6 +242,7 @@ func TestEveryStateHasACommandThatLeadsOut(t *testing.T) {
 	for _, s := range needNone {
 		known[s] = true
 	}
+	known["service held"] = true          // only earlier releases hold a service: see service:clear in internal/test/operations
 	known["reason disk-full"] = true      // see TestAServiceWithAFullVolumeIsNotProtected
 	known["reason quorum-at-risk"] = true // see TestVerifyEachBrokenNeedEndsProtection
 	known["reason start-failed"] = true   // see TestAStandbyOnWhichTheStartFailedIsNoProtection

@@ -144,6 +144,24 @@ func TestDisksWithData(t *testing.T) {
 		s.kept()
 		s.alike()
 	})
+	t.Run("h: both disks stall", func(t *testing.T) {
+		s.again(t, "s")
+		active := s.active
+		nodes := []string{active, otherNode(active)}
+		for _, h := range nodes {
+			s.sh(h, "fsfreeze -f %s", dataDisk)
+			defer s.sh(h, "fsfreeze -u %s || true", dataDisk)
+		}
+		s.wait(4 * time.Second)
+		for _, h := range nodes {
+			s.sh(h, "fsfreeze -u %s", dataDisk)
+		}
+		s.entered(100)
+		s.check(s.whoIsActive() == active, "it moved")
+		s.must(s.await(s.ctx, ledgerName, "protected", 90*time.Second))
+		s.kept()
+		s.alike()
+	})
 	t.Run("j: the disk of the standby is full", func(t *testing.T) {
 		s.again(t, "k")
 		standby, at := otherNode(s.active), probe.Now()

@@ -203,7 +203,7 @@ func TestPlayStartsFromTheLiveState(t *testing.T) {
 		"paused":              {fresh(dbSpec).command(want("pause", 1_800_000_100_000)), "a dies", "db: down"},
 		"the pause ends":      {fresh(dbSpec).command(want("pause", 1_800_000_020_000)), "a dies 20s", "db: failover a b"},
 		"stopped":             {fresh(dbSpec).command(want("stop", 0)), "a dies", "db: stopped"},
-		"failover limit":      {flapped, "b dies", "db: down"},
+		"failover limit":      {flapped, "b dies", "db: failover b a"},
 		"unhealthy standby":   {unready, "db fails", "db: restarted a"},
 		"manual":              {fresh(serviceBlock("db", `failover = "manual"`)), "a dies", "db: down"},
 		"cold start":          {fresh(serviceBlock("db", "")), "all die 1s b and w return", "db: failover a b"},

@@ -264,3 +264,9 @@ func (m *Machine) ClientAs(uid uint32) *api.Client {
 		return c, err
 	})
 }
+
+// Hold commits the entry with which the leader of an earlier release holds a service at its failover limit.
+func (m *Machine) Hold(service string) {
+	_, err := m.member.Commit(m.w.Context(), &state.Command{Who: "policy", Reason: "failover limit reached", Desired: &state.Desired{Service: service, Want: "hold"}})
+	m.w.Must(err)
+}

@@ -261,14 +261,10 @@ func TestASiteReportsASpecThatItCannotCopy(t *testing.T) {
 	})
 }
 
-func TestAServiceAtItsFailoverLimitRaisesHeld(t *testing.T) {
+func TestAServiceThatAnEarlierReleaseHeldRaisesHeld(t *testing.T) {
 	bubble.Run(t, func(w *bubble.World) {
-		a, b, _ := startDB(w, "", "")
-		a.Apply(strings.Replace(dbSpec("", ""), `profile = "normal"`, "\n profile = \"normal\"\n max_failovers = 1\n", 1))
-		w.Kill(a)
-		awaitActive(w, "b")
-		a.Start()
-		time.Sleep(10 * time.Second)
+		a, b := startAtLimit(w, "")
+		a.Hold("db")
 		w.Kill(b)
 		awaitAlarm(w, a, alarm.Held, "db")
 	})

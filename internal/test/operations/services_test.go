@@ -202,7 +202,7 @@ var serviceRows = map[string]row{
 	},
 }
 
-// held lets db use up its only failover, and then lose its node.
+// held lets db use up its only failover, and then lose its node under the leader of an earlier release.
 func held(e *env) {
 	paris(e)
 	e.a.Apply("cluster {\nprofile = \"normal\"\nmax_failovers = 1\n}\n" + block("db", "a b"))
@@ -211,6 +211,7 @@ func held(e *env) {
 	e.awaitRunning("db", "b")
 	e.Heal()
 	e.awaitStatus(e.a, "services[db].active=b")
+	e.a.Hold("db")
 	killB(e)
 	e.awaitStatus(e.a, "services[db].state=held")
 }
