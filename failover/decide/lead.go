@@ -80,7 +80,7 @@ func (c *Core) facts(v *service) *plan.Service {
 		}
 		if r, ok := p.said[s.No]; ok {
 			out.Reports[cluster.MemberNo(i)] = plan.Report{Ready: r.Ready, Unhealthy: r.Unhealthy, Serving: r.Serving, NoTicket: r.NoTicket, Epoch: r.Epoch, FenceDoubt: r.FenceDoubt, Replica: r.Replica,
-				WasReady: r.WasReady, Unverified: r.Unverified, VerifyFailed: r.VerifyFailed}
+				WasReady: r.WasReady, Unverified: r.Unverified, VerifyFailed: r.VerifyFailed, DiskStalled: r.DiskStalled}
 		}
 	}
 	if r, ok := v.released[s.Lock.Epoch]; ok {

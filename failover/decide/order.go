@@ -303,6 +303,9 @@ func (c *Core) tendOrder(v *service) {
 	case c.now >= v.rests && c.giveWay(view, v):
 	case v.gaveUp != "" && c.now.Sub(v.gaveAt) > c.pause(v):
 		why := v.gaveUp + "; no other node can take over"
+		if view.Spent(c.facts(v)) {
+			why = v.gaveUp + "; the failover limit is reached"
+		}
 		v.gaveUp, v.begun, v.cleared = "", c.now, false
 		v.again++
 		c.do(Restart{Service: v.no, Why: why})

@@ -72,3 +72,9 @@ func (c *Core) sharesHang(v *service, successor *plan.Member) bool {
 	v.data.keepStandbysUntil = c.now.Add(sharedHangLasts) // that disk may be the only one to recover
 	return true
 }
+
+// keepsStalledStandby reports whether a standby stays in sync because this node could not write without it either.
+func (c *Core) keepsStalledStandby(v *service, n cluster.MemberNo, waited time.Duration) bool {
+	bothStalled := v.report.DiskStalled && c.peers[n].said[v.no].DiskStalled
+	return c.now < v.data.keepStandbysUntil || bothStalled && waited < 2*c.streamLimit(v) // until this node's stall counts as a hang
+}

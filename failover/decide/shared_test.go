@@ -44,3 +44,13 @@ func TestAStandbyProbesItsDiskWhenTheActiveNodeIsStalled(t *testing.T) {
 		t.Errorf("the result is not in the heartbeat: %+v", beat)
 	}
 }
+
+func TestAStandbyThatStalledFirstStaysInSyncForAWhile(t *testing.T) {
+	k := dataBench(t)
+	k.pass(100*time.Millisecond, b, w)
+	k.step(DiskStalled{Service: 1, Stalled: true})
+	k.stallB()
+	if early, late := degrades(k.step(waitingForB(2300))), degrades(k.step(waitingForB(4000))); len(early) != 0 || len(late) == 0 {
+		t.Errorf("after 2.3 s: %v; after 4 s: %v", early, late)
+	}
+}

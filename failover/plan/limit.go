@@ -36,7 +36,7 @@ func (v *View) prefersHolder(s *Service) bool {
 	if h == nil || h.Inc != s.Lock.Holder.Inc || KeepsOwnState(s.Spec) { // only the standby still has that state
 		return false
 	}
-	return s.Interrupted || v.Spent(s) && !v.Silent(h.No)
+	return s.Interrupted || v.Spent(s) && !v.Silent(h.No) && s.Since >= firstRetry // a node that keeps losing its lease is not healthy
 }
 
 // resumesAtOnce reports whether the holder has stopped the service, and could start it again without waiting.

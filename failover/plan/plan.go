@@ -486,6 +486,8 @@ func (v *View) rank(s *Service, m *Member, name string, place int) (string, int)
 		} else {
 			rank -= 200
 		}
+	} else if rep.DiskStalled && s.Reports[h.Node].DiskStalled {
+		rank -= 300 // it may use the same storage
 	} else if s.pastFailure(m.No) != "" {
 		rank -= 100 // outweighs only the node list and the load, because the cause may have been fixed since
 	}

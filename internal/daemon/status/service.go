@@ -195,7 +195,7 @@ func spentText(s *state.Service, spec *cluster.Spec, retry time.Duration) string
 	if n := len(s.Moves) - spec.MaxFailovers; n >= 0 && n < len(s.Moves) {
 		until = " The limit resets automatically at " + time.UnixMilli(s.Moves[n]).Add(spec.FailoversWithin).Format("15:04:05 MST") + "."
 	}
-	return fmt.Sprintf("Failover limit reached (%d within %s). If the program fails, it is restarted in place for %s before it fails over.%s To reset it now, run hanode service clear %s",
+	return fmt.Sprintf("Failover limit reached (%d within %s). If the program fails, it is restarted in place for up to %s before it fails over.%s To reset it now, run hanode service clear %s",
 		spec.MaxFailovers, human.Duration(spec.FailoversWithin), human.Duration(retry), until, s.Name)
 }
 

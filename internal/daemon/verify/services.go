@@ -45,8 +45,9 @@ var serviceChecks = []Check{
 	}},
 	{"service.fenceable", "The service can be fenced on every node", "see hanode alarm list", Monitored, movable, fromAlarms(fail, alarm.FenceUnverified, alarm.NoGuard, alarm.Gate, alarm.NotShut)},
 	{"service.not-paused", "Automatic failover is not suspended", "run hanode resume SERVICE, or hanode service clear SERVICE", Advisory, eachService, func(s *Subject) Result {
-		return worst(failIf(s.State.State == api.StateHeld || slices.Contains(s.State.ProtectionReasons, api.ReasonHeld), "the service has reached its failover limit").
+		return worst(failIf(s.State.State == api.StateHeld, "the service has reached its failover limit").
 			do("fix the cause, then run hanode service clear "+s.Service.Name),
+			warnIf(slices.Contains(s.State.ProtectionReasons, api.ReasonHeld), "the failover limit delays the move of a failed program").do("run hanode service clear "+s.Service.Name),
 			warnIf(s.State.PausedUntil.After(s.Now), "automatic actions are paused until %s", s.State.PausedUntil.UTC().Format(time.RFC3339)).do("run hanode resume "+s.Service.Name))
 	}},
 	{"service.not-avoiding", "The service avoids no node indefinitely", "run hanode service avoid SERVICE --clear", Advisory, movable, func(s *Subject) Result {
