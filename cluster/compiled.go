@@ -216,7 +216,7 @@ type Account struct {
 // CheckSpec is a check block. Exactly one kind is set; Target or Argv goes with it.
 type CheckSpec struct {
 	Name      string        `json:"name"`
-	Kind      string        `json:"kind"`             // tcp, http, postgres, mysql, dns, smtp, rpc, ping, exec, systemd, ocf, heartbeat, plugin, file, disk, raid
+	Kind      string        `json:"kind"`             // tcp, http, postgres, mysql, redis, dns, smtp, rpc, ping, exec, systemd, ocf, heartbeat, plugin, file, disk, raid
 	Target    string        `json:"target,omitempty"` // tcp "host:port", http URL, ...
 	Argv      []string      `json:"argv,omitempty"`   // exec
 	Every     time.Duration `json:"every"`
@@ -225,11 +225,12 @@ type CheckSpec struct {
 	For       time.Duration `json:"for,omitempty"`
 	From      []string      `json:"from"`
 	OnFailure *OnFailure    `json:"on_failure,omitempty"`
+	Strict    bool          `json:"strict,omitempty"` // see package failover/remedy
 	Account                 // exec
 
 	Params       map[string]string `json:"params,omitempty"`        // ocf
 	Depth        int               `json:"depth,omitempty"`         // ocf: OCF_CHECK_LEVEL
-	PasswordFile string            `json:"password_file,omitempty"` // mysql
+	PasswordFile string            `json:"password_file,omitempty"` // mysql, redis
 	Program      string            `json:"program,omitempty"`       // rpc: a name or number; "": rpcbind
 	MaxAge       time.Duration     `json:"max_age,omitempty"`       // file
 	MinFree      int64             `json:"min_free,omitempty"`      // disk

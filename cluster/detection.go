@@ -24,7 +24,7 @@ func (s *ServiceSpec) DetectsFast() bool { return s != nil && s.Detection == "fa
 // any other kind may be caused by the network, a disk or the check itself.
 func (c *CheckSpec) QueriesApplication() bool {
 	switch c.Kind {
-	case "http", "postgres", "mysql", "dns", "smtp", "rpc":
+	case "http", "postgres", "mysql", "redis", "dns", "smtp", "rpc":
 		return true
 	}
 	return false

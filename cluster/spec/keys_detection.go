@@ -9,7 +9,7 @@ import (
 func detectionKey() Key {
 	return Key{Name: "detection", Type: Word, Values: []string{"normal", "fast"}, Class: Live, Example: `"fast"`,
 		Doc: "How quickly failures of the service are detected. The default is normal. With fast, a hung process, a hung disk and a lost link are each detected within half a second. " +
-			"Checks of type http, postgres, mysql, dns, smtp and rpc then default to `every = \"100ms\"`, `timeout = \"150ms\"` and `failures = 2`.",
+			"Checks of type http, postgres, mysql, redis, dns, smtp and rpc then default to `every = \"100ms\"`, `timeout = \"150ms\"` and `failures = 2`.",
 		Level: 5, Scope: PerBlock, valueLevel: valuesAt(3, "normal"),
 		field: at(func(s *cluster.ServiceSpec) any { return &s.Detection })}
 }

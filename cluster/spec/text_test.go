@@ -121,7 +121,7 @@ func TestTheSchemaHasEveryKeyAndIsJSON(t *testing.T) {
 		t.Errorf("%v", get(append(svc, "failback_after")...))
 	}
 	check := get(append(svc, "check", "additionalProperties")...)
-	if len(check["oneOf"].([]any)) != 16 || check["additionalProperties"] != false {
+	if len(check["oneOf"].([]any)) != 17 || check["additionalProperties"] != false {
 		t.Errorf("%v", check)
 	}
 	text := string(Schema())

@@ -1,9 +1,9 @@
 // Package agent runs the checks of one service on one node and judges them: connect to a port (tcp), ask for a page
-// (http), ask a database, name server or mail server (postgres, mysql, dns, smtp), an RPC server (rpc) or an address (ping), run a program (exec),
+// (http), ask a database, name server or mail server (postgres, mysql, redis, dns, smtp), an RPC server (rpc) or an address (ping), run a program (exec),
 // a monitoring plug-in (plugin) or a resource agent's monitor (ocf), inspect storage (file, disk, raid), or see whether a process
 // reports that it is well (heartbeat).
 //
-// It never decides what follows from a failed check, never restarts or moves anything, and never reads the lease: it
+// Package remedy decides which results count as failures. This one never restarts or moves anything, and never reads the lease: it
 // says what it saw. It knows nothing of start_timeout.
 //
 // # Readiness
@@ -38,11 +38,14 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/remedy"
 	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/failover/supervise/unit"
 	"github.com/hanode/hanode/internal/base/cgroup"
@@ -61,6 +64,9 @@ type Result struct {
 	Warning bool // with OK: something needs attention
 	NotRun  bool // the check could not determine the state of the service
 	Hung    bool // it failed because the application did not respond in time
+
+	Cause remedy.Cause  // with NotRun: set if the server refused the check, or if the check could not start
+	Grace time.Duration // the failure does not count for this long after the server last responded
 }
 
 // warning and notRun are errors of a probe that are not failures.
@@ -76,13 +82,17 @@ func (n notRun) Error() string  { return string(n) }
 type Deps struct {
 	Log  *slog.Logger           // nil: none
 	Now  func() cluster.Instant // nil: rt.Now
-	Role func() string          // "active" or "standby"; a check runs only where its `from` names the role. Must not block
+	Role func() string          // "active" or "standby"; see remedy.RunsAs. Must not block
 	Turn func() <-chan struct{} // closed when the process next wakes up anyway: role and life are looked at then; nil: every 50 ms
 	Wake <-chan struct{}        // receives when role and life should be looked at without waiting for a turn; may be nil
 	Life func() uint64          // changes whenever the service starts anew (epoch, restart): judges start anew then. Must not block
 
 	Heard  func(process string) cluster.Instant // when a process last reported that it is well; 0: never. nil: nobody can. Must not block
 	Paused func(check string) bool              // an operator has paused it: it is not run. nil: none is. Must not block
+
+	// Starting reports that the processes have not been started yet. A check that cannot run then counts as failing, and so delays
+	// readiness, because its program may be on a volume that is not mounted yet. It may be nil.
+	Starting func() bool
 
 	Service func() *cluster.ServiceSpec // for its host name, and for ocf checks, which may monitor one of its processes; may be nil
 
@@ -103,6 +113,10 @@ func (d Deps) filled() Deps {
 	}
 	if d.Paused == nil {
 		d.Paused = func(string) bool { return false }
+	}
+	if d.Service == nil {
+		none := new(cluster.ServiceSpec)
+		d.Service = func() *cluster.ServiceSpec { return none }
 	}
 	if d.Life == nil {
 		d.Life = func() uint64 { return 0 }
@@ -209,6 +223,7 @@ func probe(ctx context.Context, spec *cluster.CheckSpec, d *Deps) Result {
 	r := Result{At: d.Now()} // before its time begins: it never took less than that
 	ctx, cancel := context.WithTimeout(ctx, spec.Timeout)
 	defer cancel()
+	starting := d.Starting != nil && d.Starting()
 	var err error
 	switch spec.Kind {
 	case "tcp":
@@ -223,10 +238,15 @@ func probe(ctx context.Context, spec *cluster.CheckSpec, d *Deps) Result {
 		r.Output, err = greetSMTP(ctx, spec.Target)
 	case "ping":
 		r.Output, err = pingHost(ctx, spec.Target)
+		if sv := d.Service(); err != nil && d.Role() == "standby" && remedy.TestsNetwork(sv, spec) && NeedsVIP(sv, spec) {
+			err = notRun("this standby has no address in the network of " + spec.Target + ", so the check cannot move the service. Add an address, or set strict = true")
+		}
 	case "exec":
 		r.Output, err = runExec(ctx, spec, d)
 	case "mysql":
 		r.Output, err = queryMySQL(ctx, spec)
+	case "redis":
+		r.Output, err = pingRedis(ctx, spec)
 	case "rpc":
 		r.Output, err = callRPC(ctx, spec.Target, spec.Program)
 	case "plugin":
@@ -254,7 +274,20 @@ func probe(ctx context.Context, spec *cluster.CheckSpec, d *Deps) Result {
 		r.NotRun, r.Output = true, "not run: "+err.Error()
 	} else if err != nil {
 		r.Output = explain(ctx, err, r.Output, min(spec.Timeout, r.Took))
-		r.Hung = timedOut(ctx, err) && spec.QueriesApplication()
+		cause, atLimit := causeOf(err)
+		if (timedOut(ctx, err) || errors.Is(err, syscall.EPERM)) && blockedByConntrack(spec) {
+			cause, r.Output = remedy.CannotRun, "the connection tracking table is full (raise net.netfilter.nf_conntrack_max): "+r.Output
+		}
+		switch action := remedy.For(d.Service(), spec, cause); {
+		case action == remedy.Wait:
+			r.Grace = remedy.StartTimeout(d.Service())
+		case action != remedy.Alarm, cause == remedy.CannotRun && starting:
+			r.Hung = timedOut(ctx, err) && spec.QueriesApplication()
+		case atLimit:
+			r.Warning, r.Output, err = true, "warning: "+r.Output, nil
+		default:
+			r.NotRun, r.Cause, r.Output = true, cause, "not run: "+r.Output
+		}
 	}
 	r.OK, r.Output = err == nil, line(r.Output)
 	return r
@@ -268,7 +301,7 @@ func timedOut(ctx context.Context, err error) bool {
 // explain says why a run failed in the words of an operator.
 func explain(ctx context.Context, err error, output string, took time.Duration) string {
 	why := err.Error()
-	if timedOut(ctx, err) {
+	if timedOut(ctx, err) && !has[*net.DNSError](err) {
 		why = "no response within " + human.Duration(took)
 	}
 	if output != "" {

@@ -15,7 +15,7 @@ import (
 
 // Kinds are the kinds of checks that this version can run.
 func Kinds() []string {
-	return []string{"tcp", "http", "exec", "heartbeat", "postgres", "dns", "smtp", "ping", "systemd", "mysql", "rpc", "ocf", "plugin", "file", "disk", "raid"}
+	return []string{"tcp", "http", "exec", "heartbeat", "postgres", "dns", "smtp", "ping", "systemd", "mysql", "redis", "rpc", "ocf", "plugin", "file", "disk", "raid"}
 }
 
 // Check says whether this version can run a check of the spec; it names everything that is wrong. Whether the program of
@@ -57,6 +57,10 @@ func Check(spec cluster.CheckSpec) error {
 	case "mysql":
 		if err := checkDSN(spec.Target); err != nil {
 			bad("invalid value of mysql: %v", err)
+		}
+	case "redis":
+		if _, _, err := net.SplitHostPort(spec.Target); err != nil {
+			bad("invalid value redis = %q: expected host:port, such as 127.0.0.1:6379", spec.Target)
 		}
 	case "rpc":
 		if _, _, err := net.SplitHostPort(spec.Target); err != nil {

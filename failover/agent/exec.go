@@ -39,14 +39,12 @@ func runExec(ctx context.Context, spec *cluster.CheckSpec, d *Deps) (string, err
 	if spec.Account != (cluster.Account{}) {
 		p.User, p.Group, p.Env = spec.User, spec.Group, append(launch.BaseEnv(spec.User, spec.Group), p.Env...)
 	}
-	if d.Service != nil {
-		p.Hostname = d.Service().Hostname
-	}
+	p.Hostname = d.Service().Hostname
 	if d.Group != nil && d.place == nil {
 		// A run on demand has a group of its own, so that it and one by the clock do not kill each other.
 		g, err := groupOf(d, fmt.Sprintf("%s.%d", spec.Name, d.Now()))
 		if err != nil {
-			return "", err
+			return "", cannotRun{err}
 		}
 		defer func() {
 			if err := g.Remove(); err != nil {
@@ -58,7 +56,7 @@ func runExec(ctx context.Context, spec *cluster.CheckSpec, d *Deps) (string, err
 		if d.place.group == nil {
 			g, err := groupOf(d, spec.Name)
 			if err != nil {
-				return "", err
+				return "", cannotRun{err}
 			}
 			d.place.group = g
 		}
@@ -74,10 +72,14 @@ func runExec(ctx context.Context, spec *cluster.CheckSpec, d *Deps) (string, err
 	switch {
 	case err != nil && r.Waited > r.Took/2:
 		return text, starved{r.Took, r.Waited}
+	case err != nil && ctx.Err() == nil:
+		return text, cannotRun{err}
 	case err != nil:
 		return text, err
 	case r.Code < 0:
 		return text, fmt.Errorf("%s was killed by a signal", spec.Argv[0])
+	case r.Code == 126, r.Code == 127: // a shell or the dynamic linker could not run a program
+		return text, cannotRun{exitStatus(r.Code)}
 	case r.Code != 0:
 		return text, exitStatus(r.Code)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/remedy"
 )
 
 // State is what is thought of a check.
@@ -41,6 +42,7 @@ type Judge struct {
 	results  int             // since the start
 	failedAt cluster.Instant // when the first failure of this row was known
 	counted  cluster.Instant // beginning of the run whose failure counted last
+	answered cluster.Instant // of the last success or refusal
 	starved  int             // runs in a row that the node was too busy for
 }
 
@@ -68,6 +70,11 @@ func (j *Judge) Reset(now cluster.Instant) (changed bool) {
 // the check runs.
 func (j *Judge) Result(now cluster.Instant, r Result) (changed bool) {
 	j.results++
+	if r.OK || r.Cause == remedy.Refusal {
+		j.answered = now
+	} else if r.Grace > 0 && j.answered != 0 && now.Sub(j.answered) < r.Grace {
+		r.NotRun, r.Output = true, line("not run: "+r.Output)
+	}
 	j.status.Output, j.status.Took = r.Output, r.Took
 	if r.Starved && j.starved < maxStarved {
 		j.starved++
@@ -78,6 +85,11 @@ func (j *Judge) Result(now cluster.Instant, r Result) (changed bool) {
 	}
 	news := j.results == 1 || j.status.Warning != r.Warning || j.status.NotRun != r.NotRun || j.status.State == StateFailed && j.status.Hung != r.Hung
 	j.status.Warning, j.status.NotRun, j.status.Hung = r.Warning, r.NotRun, r.Hung
+	// A refusal shows that the server is up. If the check cannot run, the failures from before the service started must not decide.
+	if r.Cause == remedy.Refusal || r.Cause == remedy.CannotRun && j.status.LastOK == 0 {
+		j.status.Failures = 0
+		return j.become(now, StateUnknown) || news
+	}
 	if r.NotRun { // it neither adds to the failures nor clears them
 		return j.status.State != StateFailed && j.become(now, StateUnknown) || news
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/remedy"
 	"github.com/hanode/hanode/internal/test/tier"
 )
 
@@ -88,6 +89,9 @@ func TestWarningsAndMissingResultsAreReportedAndAreNoFailures(t *testing.T) {
 	step(Result{}, StateFailing, true)
 	step(Result{}, StateFailed, true) // the third failure
 	step(Result{NotRun: true}, StateFailed, true)
+	step(Result{NotRun: true, Cause: remedy.CannotRun}, StateFailed, false)
+	step(Result{NotRun: true, Cause: remedy.Refusal}, StateUnknown, true)
+	step(Result{}, StateFailing, true)
 	step(Result{OK: true}, StateOK, true)
 }
 
@@ -193,6 +197,10 @@ func TestMySQLCheckAgainstMariaDB(t *testing.T) {
 	verdict(t, check("probe", dir+"/right"), Deps{}, "ok", "is responding")
 	verdict(t, check("probe:wrong", ""), Deps{}, "not run", "Access denied")
 	verdict(t, check("probe", dir+"/missing"), Deps{}, "not run", "password_file")
+	for _, change := range []string{"password expire", "account lock"} {
+		run("mariadb", "--no-defaults", "--socket="+dir+"/s", "-e", "alter user probe@localhost "+change)
+		verdict(t, check("probe", dir+"/right"), Deps{}, "not run", "")
+	}
 	for range 12 {
 		c, err := net.Dial("unix", dir+"/s")
 		if err != nil {

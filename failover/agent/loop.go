@@ -2,11 +2,11 @@ package agent
 
 import (
 	"context"
-	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/remedy"
 )
 
 const (
@@ -24,6 +24,7 @@ type conditions struct {
 	role   string
 	life   uint64
 	paused bool
+	inRole bool // the check runs in this role
 }
 
 // loop runs one check. All fields belong to its goroutine, except that watch calls moved.
@@ -90,7 +91,8 @@ func (l *loop) moved() bool {
 }
 
 func (l *loop) conditions() conditions {
-	return conditions{role: l.d.Role(), life: l.d.Life(), paused: l.d.Paused(l.spec.Name)}
+	role := l.d.Role()
+	return conditions{role: role, life: l.d.Life(), paused: l.d.Paused(l.spec.Name), inRole: remedy.RunsAs(l.d.Service(), &l.spec, role)}
 }
 
 // begin starts a new role or life.
@@ -98,7 +100,7 @@ func (l *loop) begin() {
 	now := l.d.Now()
 	c := l.conditions()
 	l.judged.Store(&c)
-	l.here = slices.Contains(l.spec.From, c.role) && !c.paused
+	l.here = c.inRole && !c.paused
 	l.began, l.next, l.grid = now, now, now
 	if l.judge.Reset(now) {
 		l.changed()
@@ -138,7 +140,7 @@ func (l *loop) schedule(now cluster.Instant) {
 }
 
 func (l *loop) every(now cluster.Instant) time.Duration {
-	if l.judge.Status().LastOK != 0 || now.Sub(l.began) >= fastFor {
+	if st := l.judge.Status(); st.LastOK != 0 || st.NotRun && st.State != StateFailed || now.Sub(l.began) >= fastFor {
 		return l.spec.Every
 	}
 	fast := fastEvery

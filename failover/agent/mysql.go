@@ -15,12 +15,6 @@ import (
 	"github.com/hanode/hanode/cluster"
 )
 
-// Error numbers with which a working server turns a client away. A restart or a failover would not help.
-var (
-	mysqlBusy   = map[uint16]bool{1040: true, 1203: true, 1226: true}                                     // too many connections, or a limit of the user
-	mysqlDenied = map[uint16]bool{1044: true, 1045: true, 1129: true, 1130: true, 1698: true, 1862: true} // the account, its password or its host
-)
-
 // queryMySQL succeeds if a MySQL or MariaDB server answers a query. On a Unix socket it connects as the system user with the name of the
 // database user, as socket authentication requires.
 func queryMySQL(ctx context.Context, spec *cluster.CheckSpec) (_ string, err error) {
@@ -30,9 +24,11 @@ func queryMySQL(ctx context.Context, spec *cluster.CheckSpec) (_ string, err err
 		return "", err
 	}
 	if spec.PasswordFile != "" {
-		if cfg.Passwd, err = firstLine(spec.PasswordFile); err != nil {
-			return "", notRun("cannot read password_file: " + err.Error())
+		text, err := readPasswordFile(spec.PasswordFile)
+		if err != nil {
+			return "", err
 		}
+		cfg.Passwd = firstLine(text)
 	}
 	cfg.Logger, cfg.AllowAllFiles, cfg.DialFunc = &mysql.NopLogger{}, false, dialLocallyAs(cfg.User, dial)
 	connector, err := mysql.NewConnector(cfg)
@@ -42,17 +38,10 @@ func queryMySQL(ctx context.Context, spec *cluster.CheckSpec) (_ string, err err
 	db := sql.OpenDB(connector)
 	defer db.Close()
 	var version string
-	err = db.QueryRowContext(ctx, "select version()").Scan(&version)
-	var refusal *mysql.MySQLError
-	switch {
-	case err == nil:
-		return "server " + version + " is responding", nil
-	case errors.As(err, &refusal) && mysqlBusy[refusal.Number]:
-		return "", warning(err.Error())
-	case refusal != nil && mysqlDenied[refusal.Number]:
-		return "", notRun(err.Error())
+	if err := db.QueryRowContext(ctx, "select version()").Scan(&version); err != nil {
+		return "", err
 	}
-	return "", err
+	return "server " + version + " is responding", nil
 }
 
 func checkDSN(dsn string) (err error) {
@@ -68,7 +57,19 @@ func survivePanic(err *error) {
 	}
 }
 
-func firstLine(path string) (string, error) {
+func firstLine(text string) string {
+	first, _, _ := strings.Cut(text, "\n")
+	return strings.TrimSuffix(first, "\r")
+}
+
+const maxPasswordFile = 1 << 20
+
+func readPasswordFile(path string) (_ string, err error) {
+	defer func() {
+		if err != nil {
+			err = cannotRun{fmt.Errorf("cannot read password_file: %w", err)}
+		}
+	}()
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return "", err
@@ -77,7 +78,6 @@ func firstLine(path string) (string, error) {
 	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
 		return "", errors.New(path + " is not a regular file")
 	}
-	b, err := io.ReadAll(io.LimitReader(f, 4096))
-	first, _, _ := strings.Cut(string(b), "\n")
-	return strings.TrimSuffix(first, "\r"), err
+	b, err := io.ReadAll(io.LimitReader(f, maxPasswordFile))
+	return string(b), err
 }

@@ -77,16 +77,13 @@ func inspectStorage(ctx context.Context, spec *cluster.CheckSpec, d *Deps) (stri
 
 // runMonitor runs the monitor action of an OCF resource agent.
 func runMonitor(ctx context.Context, spec *cluster.CheckSpec, d *Deps) (string, error) {
-	sv := new(cluster.ServiceSpec)
-	if d.Service != nil {
-		sv = d.Service()
-	}
+	sv := d.Service()
 	call := ocf.Call{Action: ocf.Monitor, Timeout: spec.Timeout, Interval: spec.Every, Depth: spec.Depth, Hostname: sv.Hostname,
 		Env: append(d.Env[:len(d.Env):len(d.Env)], "HANODE_CHECK="+spec.Name, "HANODE_ROLE="+d.Role())}
 	if d.Group != nil {
 		g, err := groupOf(d, fmt.Sprintf("%s.%d", spec.Name, d.Now()))
 		if err != nil {
-			return "", err
+			return "", cannotRun{err}
 		}
 		defer g.Remove() // sweep tries again
 		call.Cgroup = g
@@ -100,6 +97,8 @@ func runMonitor(ctx context.Context, spec *cluster.CheckSpec, d *Deps) (string, 
 		return "", notRun(res.String())
 	case res.Code == ocf.NoCode && ctx.Err() != nil:
 		return spec.Target + " monitor was killed", ctx.Err()
+	case res.Code == ocf.NoCode, res.Code.Recovery() != ocf.Soft:
+		return "", cannotRun{res.Err()}
 	default:
 		return "", res.Err()
 	}

@@ -8,9 +8,11 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/netip"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -71,7 +73,7 @@ var errRedirects = errors.New("more than 5 redirects")
 
 // getHTTP succeeds if the answer to a GET is 200 to 399. A redirect is followed on the same host only; one that leads
 // elsewhere is the answer. Proxies of the environment are not used. The certificate of a loopback address is not verified
-// (no name fits, and an expired one is no reason for a failover); any other is.
+// because no name fits it. Any other is.
 func getHTTP(ctx context.Context, target string) (string, error) {
 	u, err := url.Parse(target)
 	if err != nil {
@@ -94,12 +96,20 @@ func getHTTP(ctx context.Context, target string) (string, error) {
 		}
 		return nil
 	}}
+	var resolving atomic.Bool // the client's error does not say at which step it timed out
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		DNSStart: func(httptrace.DNSStartInfo) { resolving.Store(true) },
+		DNSDone:  func(i httptrace.DNSDoneInfo) { resolving.Store(i.Err != nil) },
+	})
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, target, nil)
 	if err != nil {
 		return "", err
 	}
 	req.Header.Set("User-Agent", "hanode-check")
 	resp, err := client.Do(req)
+	if resolving.Load() && err != nil && ctx.Err() != nil {
+		return "", &net.DNSError{Name: u.Hostname(), Err: "no response from the name server"}
+	}
 	if err != nil {
 		return "", err
 	}
@@ -110,6 +120,10 @@ func getHTTP(ctx context.Context, target string) (string, error) {
 		text += ": " + b
 	}
 	switch {
+	case resp.StatusCode == http.StatusTooManyRequests:
+		return "", busy{errors.New(text)}
+	case resp.StatusCode == http.StatusUnauthorized, resp.StatusCode == http.StatusForbidden:
+		return "", refused{errors.New(text)}
 	case resp.StatusCode < 200 || resp.StatusCode > 399:
 		return "", errors.New(text)
 	case err != nil:

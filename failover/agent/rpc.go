@@ -121,7 +121,7 @@ func rpcCall(ctx context.Context, network, addr string, program, version, proced
 	case len(reply) < 3 || reply[0] != id || reply[1] != 1:
 		return 0, nil, errNotRPC
 	case reply[2] != 0:
-		return 0, nil, notRun("the RPC server at " + addr + " denied the call")
+		return 0, nil, refused{errors.New("the RPC server at " + addr + " denied the call")}
 	case len(reply) < 6 || reply[4] > maxRPCReply || len(reply) < 6+int(reply[4]+3)/4:
 		return 0, nil, errNotRPC
 	}

@@ -3,8 +3,10 @@ package agent
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"net/textproto"
 	"os"
 	"os/user"
@@ -16,13 +18,28 @@ import (
 	"golang.org/x/net/icmp"
 	"golang.org/x/net/ipv4"
 	"golang.org/x/net/ipv6"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/remedy"
 )
+
+// NeedsVIP applies remedy.NeedsVIP to the addresses of this node.
+func NeedsVIP(sv *cluster.ServiceSpec, k *cluster.CheckSpec) bool {
+	addrs, err := net.InterfaceAddrs()
+	var local []netip.Prefix
+	for _, a := range addrs {
+		if p, err := netip.ParsePrefix(a.String()); err == nil {
+			local = append(local, p)
+		}
+	}
+	return err == nil && remedy.NeedsVIP(sv, k, local)
+}
 
 // pingHost succeeds if an address answers an echo request (RFC 792, RFC 4443) that carries a word of its own.
 func pingHost(ctx context.Context, target string) (string, error) {
 	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", target)
 	if err != nil {
-		return "", err
+		return "", errors.New(err.Error()) // a fault of the network, which is what a ping tests
 	}
 	addr := addrs[0].Unmap()
 	network, from, echo, reply, proto := "ip4:icmp", "0.0.0.0", icmp.Type(ipv4.ICMPTypeEcho), icmp.Type(ipv4.ICMPTypeEchoReply), 1
@@ -31,7 +48,7 @@ func pingHost(ctx context.Context, target string) (string, error) {
 	}
 	c, err := icmp.ListenPacket(network, from)
 	if err != nil {
-		return "", fmt.Errorf("cannot send an echo request: %w", err)
+		return "", cannotRun{fmt.Errorf("cannot send an echo request: %w", err)}
 	}
 	defer c.Close()
 	stop := context.AfterFunc(ctx, func() { c.SetDeadline(time.Unix(1, 0)) })
@@ -74,7 +91,11 @@ func askDNS(ctx context.Context, target string) (string, error) {
 		return "", err
 	}
 	if a.Rcode != dns.RcodeSuccess {
-		return "", fmt.Errorf("%s returned %s for %s", server, dns.RcodeToString[a.Rcode], name)
+		err := fmt.Errorf("%s returned %s for %s", server, dns.RcodeToString[a.Rcode], name)
+		if a.Rcode == dns.RcodeRefused {
+			return "", refused{err}
+		}
+		return "", err
 	}
 	return fmt.Sprintf("%s resolved %s (%d records)", server, name, len(a.Answer)), nil
 }
@@ -104,7 +125,7 @@ func greetSMTP(ctx context.Context, target string) (string, error) {
 func queryPostgres(ctx context.Context, target string) (string, error) {
 	cfg, err := pgconn.ParseConfig(target)
 	if err != nil {
-		return "", err
+		return "", cannotRun{err} // a file that it names is unreadable
 	}
 	cfg.RuntimeParams["application_name"] = "hanode-check"
 	cfg.DialFunc = dialLocallyAs(cfg.User, cfg.DialFunc)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/miekg/dns"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/test/tier"
 )
 
@@ -37,6 +38,8 @@ func TestDNSSucceedsIfTheServerAnswersForTheName(t *testing.T) {
 		switch q.Question[0].Name {
 		case "broken.org.":
 			a.Rcode = dns.RcodeServerFailure
+		case "private.org.":
+			a.Rcode = dns.RcodeRefused
 		case "slow.org.":
 			time.Sleep(2200 * time.Millisecond)
 		}
@@ -47,6 +50,7 @@ func TestDNSSucceedsIfTheServerAnswersForTheName(t *testing.T) {
 	at := "@" + pc.LocalAddr().String()
 	wantResult(t, once(t, "dns", "example.org"+at, tier.Timeout(time.Second)), true, "resolved example.org")
 	wantResult(t, once(t, "dns", "broken.org"+at, tier.Timeout(time.Second)), false, "SERVFAIL")
+	verdictUnlessStrict(t, cluster.CheckSpec{Kind: "dns", Target: "private.org" + at}, "not run", "REFUSED")
 	wantResult(t, once(t, "dns", "slow.org"+at, tier.Timeout(10*time.Second)), true, "resolved slow.org") // the library's own limit is 2 s
 	wantResult(t, once(t, "dns", "example.org@127.0.0.1:1", 300*time.Millisecond), false, "")
 }
@@ -99,12 +103,14 @@ func TestPostgresSucceedsIfTheServerAnswersAQuery(t *testing.T) {
 		t.Fatalf("%s", out)
 	}
 	run("initdb -D " + dir + "/data --auth-local=peer --auth-host=reject >/dev/null")
+	run("sed -i '1i local template1 all scram-sha-256' " + dir + "/data/pg_hba.conf")
 	target := "host=" + dir + " user=postgres"
 	wantResult(t, once(t, "postgres", target, tier.Timeout(time.Second)), false, "")
 	run("pg_ctl -w -D " + dir + "/data -o \"-k " + dir + " -c listen_addresses=''\" -l " + dir + "/log start >/dev/null")
 	defer run("pg_ctl -w -m immediate -D " + dir + "/data stop >/dev/null")
 	wantResult(t, once(t, "postgres", target, tier.Timeout(5*time.Second)), true, "is responding")
 	wantResult(t, once(t, "postgres", target+" dbname=nothing", tier.Timeout(5*time.Second)), false, "does not exist")
+	verdictUnlessStrict(t, cluster.CheckSpec{Kind: "postgres", Target: target + " dbname=template1"}, "not run", "password authentication failed")
 	if os.Geteuid() != 0 {
 		t.Error("this process is not root any more")
 	}

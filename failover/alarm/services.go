@@ -156,18 +156,21 @@ var (
 		Text:    "the standby {node} cannot use the service at its virtual IP, so clients may be affected too: check {name}: {output}",
 		Remedy:  "check the firewall and the listen address on the active node, and the network between the nodes",
 		Section: ServiceSection,
-		Meaning: "A check fails without causing a restart or a move. Either a standby checks the virtual IP, or the " +
+		Meaning: "A check fails without causing a restart or a move. A node cannot ping its gateway, a standby checks the virtual IP, or the " +
 			"check has not passed since it was [changed](../guides/checks.md#changing-a-check).",
 		Action: "Test the service from a client. Fix the network or the check."})
 	CheckUnproven = variant(CheckFailed,
 		"a changed check has never passed on {node}, and would fail the next start of the service: check {name}: {output}",
 		"correct the check with hanode spec edit")
+	CheckOfNetwork = variant(CheckFailed,
+		"{node} cannot reach {host}, so clients may be affected: check {name}: {output}",
+		"check that host and the network. The service keeps running, and moves only to a node that passes the check")
 
 	CheckNotRun = declare(Kind{Code: "check-not-run", Severity: Warn, Ends: WithService,
 		Text: "check {object} on {node} was {output}",
 		Remedy: "fix the check or its arguments, because it may miss a failure until then; hanode check run {object} " +
 			"tests it",
 		Section: ServiceSection,
-		Meaning: "A check ran but could not determine the state of the service, so it may miss a failure.",
+		Meaning: "A check cannot run, or the server refuses it, so it may miss a failure.",
 		Action:  "Fix the check, and test it with `hanode check run`."})
 )

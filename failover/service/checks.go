@@ -13,6 +13,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/agent"
 	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/failover/remedy"
 	"github.com/hanode/hanode/failover/supervise"
 	"github.com/hanode/hanode/internal/base/rt"
 )
@@ -72,11 +73,11 @@ func (s *Runner) judgeChecks(news string) {
 		all[k] = v
 	}
 	s.excuseTrial(all)
-	spec := s.Spec()
-	specs, healthy := s.unpaused(spec.Checks), spec.Healthy
-	ready := agent.Ready(all, specs, healthy, s.role())
-	failed, why := agent.Failed(all, specs, healthy, s.role())
-	judging := s.readyAt != 0 || s.pastStart()
+	ready, failed, why := s.judgePrograms(all)
+	if ready {
+		s.health.exitedAt = 0
+	}
+	judging := s.readyAt != 0 && !s.recoversFromExit() || s.readyAt == 0 && s.pastStart()
 	ill := s.health.unhealthy != ""
 	if s.readyAt == 0 {
 		why = s.notInTime(why)
@@ -108,16 +109,28 @@ func (s *Runner) judgeChecks(news string) {
 	}
 }
 
-// onFailureOf is what is to follow on the failure: what the failed check itself says, else what the service says.
+// onFailureOf returns the policy for the failed checks. A check's own policy takes precedence.
 func (s *Runner) onFailureOf(all map[string]agent.Status) cluster.OnFailure {
 	spec := s.Spec()
+	policy := spec.OnFailure
 	for i := range spec.Checks {
-		c := &spec.Checks[i]
-		if c.OnFailure != nil && all[c.Name].State == agent.StateFailed {
-			return *c.OnFailure
+		switch k := &spec.Checks[i]; {
+		case all[k.Name].State != agent.StateFailed:
+		case k.OnFailure != nil:
+			return *k.OnFailure
+		case remedy.For(spec, k, remedy.Fault) == remedy.FailOver:
+			policy = remedy.OnFailure(spec, k)
 		}
 	}
-	return spec.OnFailure
+	return policy
+}
+
+// isStarting reports whether the service is active here, but its processes have not been started yet.
+func (s *Runner) isStarting() bool {
+	s.mu.Lock()
+	up := s.health.up
+	s.mu.Unlock()
+	return s.serving() && !up && !(s.awaitsChecks() && s.allRunning())
 }
 
 // markFailed marks the service as failed because of its checks.
@@ -162,15 +175,12 @@ func (s *Runner) checkIsFailing() bool {
 
 // pastStart says whether the processes have had their time to become ready. Called with mu held.
 func (s *Runner) pastStart() bool {
-	if s.openedAt == 0 {
-		return false
-	}
-	for _, p := range s.Spec().Processes {
-		if s.w.Now().Sub(s.startedAt()) < p.StartTimeout {
-			return false
-		}
-	}
-	return true
+	return s.openedAt != 0 && s.w.Now().Sub(s.startedAt()) >= remedy.StartTimeout(s.Spec())
+}
+
+// recoversFromExit reports whether a process that was restarted after an exit still has time to become ready. It requires mu.
+func (s *Runner) recoversFromExit() bool {
+	return s.health.exitedAt != 0 && s.w.Now().Sub(s.health.exitedAt) < remedy.StartTimeout(s.Spec())
 }
 
 // noteWell ends an illness that a check had reported.
@@ -259,7 +269,7 @@ func (s *Runner) runChecks(ctx context.Context) {
 	}()
 	defer func() { cancel(); <-judging }()
 	err := agent.Run(ctx, checks, agent.Deps{Log: s.w.Log, Turn: s.w.Turn, Wake: s.probeNow, Now: s.w.Now, Role: s.role, Life: s.life.Load, Paused: s.checkPaused, Heard: s.Heartbeats(), Group: s.Group, Service: s.Spec,
-		Env: []string{"HANODE_SERVICE=" + s.Name, "HANODE_NODE=" + s.w.Node}}, func(c agent.Status) {
+		Starting: s.isStarting, Env: []string{"HANODE_SERVICE=" + s.Name, "HANODE_NODE=" + s.w.Node}}, func(c agent.Status) {
 		if reflect.DeepEqual(checks, s.Spec().Checks) { // a late result of a replaced check must not end a trial
 			s.onCheck(c)
 		}
@@ -312,6 +322,13 @@ func (s *Runner) restartOrFail(why string, f cluster.OnFailure) {
 	s.AddStep(fmt.Sprintf("restart %d of %d: %s", n+1, f.Restarts, why), "")
 	s.RecordSteps()
 	s.postOrder(orderRestart{why: why})
+}
+
+// forgetRestarts resets the number of restarts that failed checks have used.
+func (s *Runner) forgetRestarts() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.restarts = nil
 }
 
 // PauseChecks takes over which checks an operator has paused.

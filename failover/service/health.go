@@ -9,6 +9,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/agent"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/remedy"
 	"github.com/hanode/hanode/failover/supervise"
 )
 
@@ -20,7 +21,7 @@ func (s *Runner) noteFall(cause string) {
 	s.health.unchecked = s.serving() && !s.RunsEverywhere() && len(s.Spec().Checks) > 0
 	if s.awaitsChecks() || s.health.unchecked { // their results are about the process that has ended
 		s.life.Add(1)
-		s.checks = nil
+		s.checks, s.health.exitedAt = nil, s.w.Now()
 	}
 	s.mu.Unlock()
 	s.TellHealth()
@@ -50,7 +51,8 @@ func (s *Runner) Tend(now cluster.Instant) {
 	}
 	o := &s.outage
 	s.hasServed = s.hasServed || s.isUp() && (len(s.Spec().Checks) > 0 || o.proven(now, s.readyAt))
-	change = o.look(now, s.wasReady(), s.health.up && s.health.unhealthy == "") || change
+	unchecked := s.health.unchecked && s.readyAt != 0 && len(s.Spec().Checks) > 0
+	change = o.look(now, s.wasReady(), s.health.up && !unchecked && s.health.unhealthy == "") || change
 	if s.serving() && o.why == "" && s.readyAt == 0 && s.pastStart() && now.Sub(s.startedAt()) >= provesItself {
 		o.begin(s.notInTime(""), now)
 		change = true
@@ -71,10 +73,7 @@ func (s *Runner) wasReady() cluster.Instant {
 
 // notInTime says that the service has not become ready within the time that its processes have for it. why: what its checks say. Called with mu held.
 func (s *Runner) notInTime(why string) string {
-	var most time.Duration
-	for _, p := range s.Spec().Processes {
-		most = max(most, p.StartTimeout)
-	}
+	most := remedy.StartTimeout(s.Spec())
 	if why == "" {
 		for _, c := range s.checks {
 			if c.State != agent.StateOK {
@@ -141,6 +140,8 @@ type healthState struct {
 	gaveUp    string
 	then      string
 
+	exitedAt cluster.Instant // when a process last exited; 0 once the checks have passed again
+
 	interrupted bool // systemd is restarting one of its units at somebody else's request
 	excused     bool // its checks fail during or after such a restart
 }
@@ -189,9 +190,10 @@ func (s *Runner) TellHealth() {
 	active, now := s.active.Load(), s.w.Now()
 	h := decide.Health{Service: s.No, Unhealthy: s.health.unhealthy != "" || s.outage.why != "", GaveUp: s.health.gaveUp, Then: s.health.then, Standby: !active}
 	switch cut, all := s.Needs.CutOff(now); {
-	case s.RunsEverywhere():
+	case s.RunsEverywhere(): // the services that require it are placed by this
+		h.Unhealthy = h.Unhealthy || s.Needs.networkVerdict().unfit != ""
 	case active:
-		h.Leave, h.Unhealthy = cmp.Or(cut, s.Needs.noRoom(now)), h.Unhealthy || all
+		h.Leave, h.Unhealthy = cmp.Or(cut, s.Needs.noRoom(now), s.Needs.networkVerdict().leave), h.Unhealthy || all
 		if s.outage.failsOver && !s.isUp() {
 			h.Retrying = s.outage.why
 		}

@@ -42,6 +42,10 @@ type Needs struct {
 
 	checks  map[string]agent.Status // by name
 	checked standbyVerdict
+	network networkVerdict
+
+	judging        sync.Mutex              // serializes judgeNetwork, and guards recentFailures
+	recentFailures map[string]agent.Status // Since is when the check was last seen failing
 
 	verified, served *cluster.ServiceSpec // see verified.go
 	verifyFailed     bool
@@ -112,7 +116,7 @@ func (d *Needs) ForTakeover(now cluster.Instant) string {
 	case d.looked != 0 && now.Sub(d.looked) >= lookStale:
 		return fmt.Sprintf("checking its programs, users and directories has been blocked for %s; a file system or directory service is hung", human.Duration(now.Sub(d.looked).Round(time.Second)))
 	}
-	return cmp.Or(d.cut, d.doubtForTakeover())
+	return cmp.Or(d.cut, d.network.unfit, d.doubtForTakeover())
 }
 
 // CutOff is why clients do not reach the service that is active here, if it has lasted; all: at none of its addresses.

@@ -123,6 +123,9 @@ func (s *Runner) carryOut(ctx context.Context, o any) {
 	case orderRestore:
 		s.resumeTenure(ctx, o)
 	case orderRestart:
+		if o.ordered {
+			s.forgetRestarts()
+		}
 		s.restartProcesses(ctx, o)
 	case orderStandby:
 		s.startStandby(ctx)

@@ -133,7 +133,7 @@ func rigSpec(features string) cluster.ServiceSpec {
 			s.Detection = f
 		case "check":
 			s.Checks = []cluster.CheckSpec{{Name: "c", Kind: "exec", Argv: []string{"probe"}, From: []string{"active"},
-				Every: time.Second, Timeout: time.Second, Failures: 1}}
+				Every: time.Second, Timeout: time.Second, Failures: 1, Strict: true}}
 		case "hot":
 			s.Processes[0].Standby = f
 		case "everywhere":

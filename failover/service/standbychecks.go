@@ -1,18 +1,18 @@
 package service
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/hanode/hanode/failover/agent"
 	"github.com/hanode/hanode/failover/plan"
+	"github.com/hanode/hanode/failover/remedy"
 	"github.com/hanode/hanode/failover/supervise"
 )
 
 // A check with from = ["standby"] tests something that a takeover needs, such as a container image. The standby is
 // ready only while all such checks succeed. Checks that the active runs too do not count, because many of them succeed
 // only where the service runs. Checks of the service's own VIPs do not count either: they fail when the active does, and
-// would then prevent the failover.
+// would then prevent the failover. Package remedy adds the checks of the node's own network and storage.
 
 // standbyVerdict is the result of the checks that only a standby runs.
 type standbyVerdict struct {
@@ -37,7 +37,7 @@ func (s *Runner) lastStandbyChecks() map[string]agent.Status {
 	s.Needs.mu.Lock()
 	defer s.Needs.mu.Unlock()
 	for _, k := range s.Spec().Checks {
-		if c, ok := s.Needs.checks[k.Name]; ok && !s.serving() && slices.Contains(k.From, supervise.Standby) {
+		if c, ok := s.Needs.checks[k.Name]; ok && !s.serving() && remedy.RunsAs(s.Spec(), &k, supervise.Standby) {
 			out[k.Name] = c
 		}
 	}
@@ -60,11 +60,11 @@ func (s *Runner) judgeStandbyChecks() {
 	d.mu.Lock()
 	spec := s.Spec()
 	for _, k := range spec.Checks {
-		if s.RunsEverywhere() || !plan.TestsStandby(&k, spec.VIPs) || s.checkPaused(k.Name) {
+		if s.RunsEverywhere() || !plan.TestsStandby(&k, spec.VIPs) && !remedy.ComparesStorage(spec, &k) || s.checkPaused(k.Name) {
 			continue
 		}
 		switch c := d.checks[k.Name]; {
-		case c.State == agent.StateFailed, c.State == agent.StateFailing && c.LastOK == 0:
+		case hasNotPassed(c):
 			failed = append(failed, "check "+k.Name+" is failing: "+c.Output)
 		case c.LastOK == 0 && !c.NotRun:
 			v.pending = true
@@ -74,7 +74,7 @@ func (s *Runner) judgeStandbyChecks() {
 	changed := v != d.checked
 	d.checked = v
 	d.mu.Unlock()
-	if changed {
+	if s.judgeNetwork() || changed {
 		s.TellHealth()
 	}
 }
@@ -83,5 +83,10 @@ func (s *Runner) judgeStandbyChecks() {
 func (d *Needs) awaitsChecks() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.checked.pending
+	return d.checked.pending || d.network.pending
+}
+
+// hasNotPassed reports whether a check has failed, or has had only failures so far.
+func hasNotPassed(c agent.Status) bool {
+	return c.State == agent.StateFailed || c.State == agent.StateFailing && c.LastOK == 0
 }

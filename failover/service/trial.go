@@ -9,6 +9,7 @@ import (
 	"github.com/hanode/hanode/failover/agent"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/plan"
+	"github.com/hanode/hanode/failover/remedy"
 	"github.com/hanode/hanode/failover/supervise"
 )
 
@@ -63,15 +64,17 @@ func (since ignoredFailures) report(s *Runner) {
 		s.mu.Lock()
 		c, ignored := s.checks[k.Name], s.onTrial(k.Name)
 		s.mu.Unlock()
-		outside := false
+		outside, network := false, !ignored && s.serving() && remedy.TestsNetwork(spec, k)
 		if seen := asStandby[k.Name]; seen.State == agent.StateFailed && plan.NamesVIP(k, spec.VIPs) {
 			c, outside, ignored = seen, true, s.w.IsServed != nil && s.w.IsServed(s.No)
 		}
 		switch first, known := since[k.Name]; {
-		case !ignored || c.State != agent.StateFailed || s.checkPaused(k.Name):
+		case !ignored && !network || c.State != agent.StateFailed || s.checkPaused(k.Name):
 			since.clear(s, k.Name)
 		case !known:
 			since[k.Name] = time.Now()
+		case network:
+			s.w.Raise(alarm.CheckOfNetwork, s.Name+"/"+k.Name, s.w.Node, k.Target, k.Name, c.Output)
 		case !outside:
 			s.w.Raise(alarm.CheckUnproven, s.Name+"/"+k.Name, s.w.Node, k.Name, c.Output)
 		case time.Since(first) > k.Every+k.Timeout: // an earlier result may be from before the service became ready

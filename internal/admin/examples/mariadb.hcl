@@ -31,7 +31,7 @@ service "mariadb" {
   }
 
   check "sql" {
-    exec    = ["/usr/bin/mariadb", "-e", "select 1"]
+    mysql   = "mysql@unix(/run/mysqld/mysqld.sock)/"
     every   = "2s"
     timeout = "5s"
   }

@@ -36,5 +36,6 @@ service "db" {
 
   check "sql" {
     postgres = "host=/run/postgresql user=postgres"
+    timeout  = "5s"
   }
 }

@@ -32,9 +32,10 @@ service "redis" {
     start_timeout = "10m" # Redis loads all data before it is ready
   }
 
-  check "answers" { # reads the password from redis.conf
-    exec    = ["/bin/sh", "-c", "REDISCLI_AUTH=$(sed -n 's/^requirepass //p' /etc/redis/redis.conf) exec redis-cli -e ping"]
-    every   = "2s"
-    timeout = "5s"
+  check "answers" {
+    redis         = "127.0.0.1:6379"
+    password_file = "/etc/redis/redis.conf"
+    every         = "2s"
+    timeout       = "5s" # one slow command delays all replies
   }
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/hanode/hanode/failover/agent"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/forecast"
+	"github.com/hanode/hanode/failover/remedy"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/commit"
 )
@@ -228,7 +229,8 @@ func checkNotes(report *api.Status, spec *cluster.ServiceSpec) (notes []string) 
 		return nil
 	}
 	for _, k := range report.Service(service).Checks {
-		if !slices.ContainsFunc(spec.Checks, func(c cluster.CheckSpec) bool { return c.Name == k.Name && slices.Contains(c.From, "active") }) {
+		i := slices.IndexFunc(spec.Checks, func(c cluster.CheckSpec) bool { return c.Name == k.Name && slices.Contains(c.From, "active") })
+		if i < 0 {
 			continue // the result is from the node's time as a standby
 		}
 		for _, a := range report.Alarms {
@@ -236,6 +238,8 @@ func checkNotes(report *api.Status, spec *cluster.ServiceSpec) (notes []string) 
 			case a.Object != service+"/"+k.Name:
 			case a.Code == alarm.CheckNotRun.Code && agent.State(k.State) == agent.StateUnknown:
 				notes = append(notes, fmt.Sprintf("the check %s of %s cannot run, so it cannot confirm that clients are served", k.Name, service))
+			case a.Code == alarm.CheckFailed.Code && remedy.TestsNetwork(spec, &spec.Checks[i]):
+				notes = append(notes, fmt.Sprintf("the check %s of %s is failing, so some clients may not be served", k.Name, service))
 			case a.Code == alarm.CheckFailed.Code && agent.State(k.State) == agent.StateFailed:
 				notes = append(notes, fmt.Sprintf("the changed check %s of %s has never passed, so the next start may fail", k.Name, service))
 			}

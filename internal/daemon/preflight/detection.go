@@ -16,7 +16,7 @@ func undetectedHangs(next, now *cluster.Spec, node string) (out []api.Obstacle) 
 		if sv := &next.Services[i]; blind(sv) && !blind(now.Service(sv.Name)) && sv.Nodes[0] == node {
 			out = append(out, api.Obstacle{Service: sv.Name, Where: "detection",
 				What:   "fast detection will notice a hung disk or a lost link, but not a hung program, because none of the checks is of a type that it speeds up",
-				Remedy: "add a check of type http, postgres, mysql, dns, smtp or rpc"})
+				Remedy: "add a check of type http, postgres, mysql, redis, dns, smtp or rpc"})
 		}
 	}
 	return out

@@ -14,7 +14,7 @@ for p; do :; done
 export DEBIAN_FRONTEND=noninteractive
 case $p in
 postgresql) all="postgresql-common postgresql-15" units="postgresql postgresql@15-main" ;;
-nginx) all="nginx-common nginx" units=nginx ;;
+nginx) all="nginx-common nginx" units=nginx; mkdir -p /etc/nginx/conf.d ;;
 redis-server) units=redis-server ;;
 mariadb-server) units=mariadb ;;
 samba) units="smbd nmbd" ;;

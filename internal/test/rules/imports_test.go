@@ -88,12 +88,13 @@ var mayImport = map[string][]string{
 	"failover/plan":      {"cluster", "cluster/lock", "cluster/ticket"},
 	"failover/decide":    {"cluster", "failover/claim", "cluster/lock", "cluster/lease", "cluster/state", "cluster/ticket", "failover/alarm", "failover/plan", "failover/uptime", "internal/base/pbwire"},
 	"failover/supervise": {"cluster", "internal/base/cgroup", "internal/base/drain", "internal/base/page", "internal/base/rt"},
-	"failover/agent":     {"cluster", "failover/supervise", "internal/base/cgroup", "internal/base/rt"},
+	"failover/remedy":    {"cluster"},
+	"failover/agent":     {"cluster", "failover/remedy", "failover/supervise", "internal/base/cgroup", "internal/base/rt"},
 	"failover/power":     {"cluster", "failover/supervise", "internal/base/cgroup"},
 	"failover/residue":   {"cluster", "failover/supervise", "internal/base/boottime", "internal/base/cgroup", "internal/base/mounts"},
 	"failover/notify":    {"cluster", "failover/alarm"},
 	"failover/service": {"cluster", "cluster/spec", "cluster/state", "cluster/ticket", "failover/agent", "failover/alarm", "failover/decide", "failover/supervise", "internal/base/cgroup",
-		"internal/base/page", "internal/base/rt", "failover/plan"},
+		"internal/base/page", "internal/base/rt", "failover/plan", "failover/remedy"},
 
 	"netid":              {"cluster", "cluster/iproute", "internal/base/boottime", "internal/base/smallfile"},
 	"replication":        {"cluster", "cluster/lock", "cluster/ticket", "internal/base/boottime", "internal/base/loopdev", "internal/base/mounts", "internal/base/page", "internal/base/smallfile"},
@@ -136,7 +137,7 @@ var mayImport = map[string][]string{
 		"replication/server"},
 	"internal/daemon/survey": {"cluster", "internal/api", "internal/daemon/snapshot", "internal/daemon/tickets", "failover/plan", "failover/claim"},
 	"internal/daemon/moves": {"cluster", "failover/decide", "replication/loss", "internal/api", "internal/daemon/commit",
-		"internal/daemon/site", "internal/daemon/snapshot", "internal/daemon/survey", "internal/daemon/tickets", "failover/claim", "internal/base/smallfile", "failover/alarm", "failover/agent", "failover/forecast", "failover/service", "failover/supervise", "failover/plan"},
+		"internal/daemon/site", "internal/daemon/snapshot", "internal/daemon/survey", "internal/daemon/tickets", "failover/claim", "internal/base/smallfile", "failover/alarm", "failover/agent", "failover/remedy", "failover/forecast", "failover/service", "failover/supervise", "failover/plan"},
 	"internal/daemon/commit": {"failover/claim", "cluster", "failover/decide", "failover/plan", "internal/api", "internal/daemon/membership", "internal/daemon/peers",
 		"internal/daemon/snapshot"},
 	"internal/daemon/daemontest": {"cluster", "failover/decide", "internal/api", "internal/daemon/commit", "internal/daemon/peers",
@@ -349,7 +350,7 @@ func TestTheDecidingCoresHaveNoClockAndNoIO(t *testing.T) {
 	for _, p := range packages(t) {
 		switch p.ImportPath {
 		case "cluster", "cluster/schedule", "cluster/ticket", "replication/merge", "cluster/lock", "cluster/lease", "cluster/state", "failover/alarm", "failover/claim", "failover/plan", "failover/decide", "failover/uptime", "replication", "replication/delta", "replication/insync", "replication/loss", "replication/memory/image":
-		case humanUnits, "internal/admin/health":
+		case humanUnits, "internal/admin/health", "failover/remedy":
 		default:
 			continue
 		}

@@ -19,6 +19,8 @@ var foreignText = map[string]string{
 	"cluster/spec/parse.go":                     "diagnostics of the HCL parser",
 	"cluster/spec/fromunit_commands.go":         "command lines in systemd units",
 	"cluster/spec/handoff/":                     "shell scripts and command lines",
+	"failover/agent/cause.go":                   "alerts of crypto/tls, and a PostgreSQL error without a code of its own",
+	"failover/agent/redis.go":                   "replies and configuration files of Redis",
 	"failover/power/agent.go":                   "output of fence agents",
 	"failover/supervise/furnish.go":             "environment files",
 	"internal/admin/import/":                    "keepalived configuration and scripts",

@@ -183,9 +183,13 @@ service "db" {
   check "postgres" { postgres = "host=/run/postgresql user=postgres" }
   check "mysql" { mysql = "check@unix(/run/mysqld/mysqld.sock)/" }
   check "dns" { dns = "example.org@127.0.0.1" }
+  check "redis" { redis = "127.0.0.1:6379" }
   check "smtp" { smtp = "127.0.0.1:25" }
   check "rpc" { rpc = "127.0.0.1:111" }
-  check "ping" { ping = "10.0.0.1" }
+  check "ping" {
+    ping   = "10.0.0.1"
+    strict = true
+  }
 
   check "exec" {
     exec  = ["/usr/local/bin/check", "-v"]

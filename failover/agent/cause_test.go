@@ -1,0 +1,159 @@
+package agent
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/test/tier"
+)
+
+// replying starts a server that sends a reply to each client, and returns its address.
+func replying(t *testing.T, reply []byte) string {
+	l := listen(t)
+	go func() {
+		for {
+			c, err := l.Accept()
+			if err != nil {
+				return
+			}
+			defer c.Close()
+			c.Write(reply)
+		}
+	}()
+	return l.Addr().String()
+}
+
+// verdictUnlessStrict also expects a failure if the check is strict, or if only a standby runs it.
+func verdictUnlessStrict(t *testing.T, k cluster.CheckSpec, want, says string) {
+	t.Helper()
+	verdict(t, k, Deps{}, want, says)
+	k.Strict = true
+	verdict(t, k, Deps{}, "failed", says)
+	k.Strict, k.From = false, []string{"standby"}
+	verdict(t, k, Deps{}, "failed", says)
+}
+
+func TestAServerThatRefusesIsAlive(t *testing.T) {
+	for code, want := range map[string]string{"53300": "warning", "28000": "not run", "28P01": "not run", "3D000": "not run", "57P03": "failed", "58030": "failed"} {
+		reply, _ := (&pgproto3.ErrorResponse{Severity: "FATAL", Code: code}).Encode(nil)
+		verdictUnlessStrict(t, cluster.CheckSpec{Kind: "postgres", Target: "postgres://u@" + replying(t, reply) + "/?sslmode=disable"}, want, code)
+	}
+	for n, want := range map[int]string{1040: "warning", 1045: "not run", 1820: "not run", 4151: "not run", 1047: "failed", 1053: "failed"} {
+		reply := append([]byte{10, 0, 0, 0, 0xff, byte(n), byte(n >> 8)}, "go away"...)
+		verdictUnlessStrict(t, cluster.CheckSpec{Kind: "mysql", Target: "u@tcp(" + replying(t, reply) + ")/"}, want, strconv.Itoa(n))
+	}
+	for greeting, want := range map[string]string{"421 too busy": "not run", "554 denied": "not run", "+OK POP3": "failed"} {
+		verdictUnlessStrict(t, cluster.CheckSpec{Kind: "smtp", Target: replying(t, []byte(greeting+"\r\n"))}, want, greeting[:3])
+	}
+	for status, want := range map[int]string{401: "not run", 403: "not run", 429: "warning", 404: "failed", 503: "failed"} {
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }))
+		verdictUnlessStrict(t, cluster.CheckSpec{Kind: "http", Target: s.URL}, want, strconv.Itoa(status))
+		s.Close()
+	}
+}
+
+func TestARejectedHandshakeIsARefusal(t *testing.T) {
+	s := httptest.NewUnstartedServer(http.NotFoundHandler())
+	s.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert, MaxVersion: tls.VersionTLS12}
+	s.StartTLS()
+	defer s.Close()
+	verdictUnlessStrict(t, cluster.CheckSpec{Kind: "http", Target: s.URL}, "not run", "remote error")
+	verified := strings.Replace(s.URL, "127.0.0.1", "0.0.0.0", 1) // the same socket
+	verdictUnlessStrict(t, cluster.CheckSpec{Kind: "http", Target: verified}, "not run", "certificate")
+}
+
+func TestACheckThatCannotRunSaysNothing(t *testing.T) {
+	missing := cluster.CheckSpec{Kind: "exec", Argv: []string{"/no/such/check"}}
+	verdictUnlessStrict(t, missing, "not run", "/no/such/check")
+	verdict(t, missing, Deps{Starting: func() bool { return true }}, "failed", "/no/such/check")
+	for status, want := range map[int]string{1: "failed", 126: "not run", 127: "not run"} {
+		verdictUnlessStrict(t, script(tier.Hang, fmt.Sprint("echo why; exit ", status)), want, fmt.Sprint(status, ": why"))
+	}
+	t.Setenv("OCF_ROOT", t.TempDir())
+	verdictUnlessStrict(t, cluster.CheckSpec{Kind: "ocf", Target: "test:x"}, "not run", "not installed")
+}
+
+func TestAnUnreachableNameServerIsNoFaultOfTheService(t *testing.T) {
+	defer func(r *net.Resolver) { net.DefaultResolver = r }(net.DefaultResolver)
+	for kind, target := range map[string]string{"tcp": "app.invalid:80", "http": "http://app.invalid/"} {
+		ctx, giveUp := context.WithCancel(t.Context())
+		ended := t.Context().Done()
+		net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
+			giveUp()
+			<-ended
+			return nil, net.ErrClosed
+		}}
+		if r := Once(ctx, cluster.CheckSpec{Kind: kind, Target: target, Every: time.Second, Timeout: tier.Hang, Failures: 1}, Deps{}); !r.NotRun {
+			t.Errorf("%s: %+v", kind, r)
+		}
+		giveUp()
+	}
+}
+
+func TestAStandbyAlsoRunsAPingThatCanMoveTheService(t *testing.T) {
+	for then, want := range map[string]bool{"failover": true, "ignore": false} {
+		synctest.Test(t, func(t *testing.T) {
+			k, sv, ran := spec3(), &cluster.ServiceSpec{OnFailure: cluster.OnFailure{Then: then}}, false
+			k.Kind, k.From = "ping", []string{"active"}
+			d := Deps{Role: func() string { return "standby" }, Service: func() *cluster.ServiceSpec { return sv }}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			passes := func(context.Context, *cluster.CheckSpec, *Deps) Result { return Result{OK: true} }
+			if err := run(ctx, []cluster.CheckSpec{k}, d.filled(), passes, func(Status) { ran = true }); err != nil || ran != want {
+				t.Errorf("then = %s: ran %v, error %v", then, ran, err)
+			}
+		})
+	}
+}
+
+func TestARecoveryGetsAsMuchTimeAsAStart(t *testing.T) {
+	postgres := func(message string) string {
+		reply, _ := (&pgproto3.ErrorResponse{Severity: "FATAL", Code: "57P03", Message: "the database system is " + message}).Encode(nil)
+		return "postgres://u@" + replying(t, reply) + "/?sslmode=disable"
+	}
+	sv := &cluster.ServiceSpec{Processes: []cluster.ProcessSpec{{StartTimeout: time.Minute}}}
+	for _, c := range []struct {
+		kind, target string
+		want         State
+	}{
+		{"postgres", postgres("in recovery mode"), StateUnknown},
+		{"postgres", postgres("shutting down"), StateFailed},
+		{"postgres", "host=/no/such/dir user=root", StateUnknown},
+		{"mysql", "root@unix(/no/such/socket)/", StateUnknown},
+		{"redis", replying(t, []byte("-LOADING\r\n")), StateUnknown},
+	} {
+		k := cluster.CheckSpec{Kind: c.kind, Target: c.target, Every: time.Second, Timeout: tier.Hang, Failures: 1}
+		failure, j := Once(t.Context(), k, Deps{Service: func() *cluster.ServiceSpec { return sv }}), NewJudge(k)
+		step := func(at time.Duration, r Result, want State) {
+			if j.Result(cluster.Instant(at), r); j.Status().State != want {
+				t.Errorf("%s after %v: %+v, want %s", c.target, at, j.Status(), want)
+			}
+		}
+		step(time.Second, failure, StateFailed) // so the service is not ready yet
+		step(2*time.Second, Result{OK: true}, StateOK)
+		step(61*time.Second, failure, c.want)
+		step(62*time.Second, failure, StateFailed)
+	}
+}
+
+func TestAFullConnectionTrackingTableIsNoFaultOfTheService(t *testing.T) {
+	defer func(dir string) { conntrackDir = dir }(conntrackDir)
+	conntrackDir = t.TempDir()
+	writeFile(t, conntrackDir+"/nf_conntrack_max", "1000\n")
+	for count, want := range map[string]string{"900\n": "failed", "998\n": "not run"} {
+		writeFile(t, conntrackDir+"/nf_conntrack_count", count)
+		verdictUnlessStrict(t, cluster.CheckSpec{Kind: "http", Target: "http://" + replying(t, nil), Timeout: 20 * time.Millisecond}, want, "no response")
+	}
+}

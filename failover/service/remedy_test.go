@@ -1,0 +1,169 @@
+package service
+
+import (
+	"net/netip"
+	"testing"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/agent"
+	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/supervise"
+)
+
+func TestACheckThatCannotRunOnlyRaisesAnAlarm(t *testing.T) {
+	withRig(t, "check before-start may-fail", func(r *rig) {
+		r.change(func(s *cluster.ServiceSpec) { s.Checks[0].Strict = false })
+		r.inject("probe", errInjected)
+		r.inject("before-start", errHangs)
+		time.Sleep(500 * time.Millisecond)
+		r.promote()
+		time.Sleep(900 * time.Millisecond)
+		r.wantAlarm(alarm.CheckNotRun, false) // the hook may be about to provide the program
+		time.Sleep(time.Second)
+		r.wantHealth("ready")
+		r.trace()
+		time.Sleep(20 * time.Second)
+		r.wantAlarm(alarm.CheckNotRun, true)
+		r.wantHealth("ready")
+		r.want("")
+	})
+}
+
+// useChecks gives the service two restarts, and checks whose results the test supplies.
+func (r *rig) useChecks(checks ...cluster.CheckSpec) *cluster.ServiceSpec {
+	spec := *r.Spec()
+	spec.OnFailure.Restarts, spec.OnFailure.Within = 2, time.Hour
+	for _, k := range checks {
+		k.From, k.Every, k.Timeout = []string{"active"}, time.Second, time.Second
+		spec.Checks = append(spec.Checks, k)
+	}
+	r.terms.Store(&spec)
+	r.resetStandbyChecks()
+	return &spec
+}
+
+func (r *rig) result(check string, state agent.State) {
+	r.onCheck(agent.Status{Name: check, State: state, Since: r.w.Now(), LastOK: 1})
+}
+
+func TestAFailedDiskRestartsNothing(t *testing.T) {
+	withRig(t, "", func(r *rig) {
+		r.useChecks(cluster.CheckSpec{Name: "array", Kind: "raid"})
+		r.promote()
+		r.trace()
+		r.result("array", agent.StateOK)
+		r.result("array", agent.StateFailed)
+		r.want("")
+		r.wantHealth("failed failover")
+	})
+}
+
+var (
+	portCheck    = cluster.CheckSpec{Name: "port", Kind: "tcp"}
+	gatewayCheck = cluster.CheckSpec{Name: "gateway", Kind: "ping", Target: "203.0.113.1"}
+)
+
+func (r *rig) wantLeaveAfter(d time.Duration, want bool) {
+	r.t.Helper()
+	time.Sleep(d)
+	r.judgeChecks("")
+	if r.wantHealth("ready"); (r.health.Leave != "") != want {
+		r.t.Errorf("the health is %+v, want Leave: %v", r.health, want)
+	}
+}
+
+func TestAFailedPingOnlyAsksForABetterNode(t *testing.T) {
+	for name, change := range map[string]func(*cluster.ServiceSpec){
+		"moves":  func(*cluster.ServiceSpec) {},
+		"ignore": func(s *cluster.ServiceSpec) { s.OnFailure.Then = "ignore" },
+		"any":    func(s *cluster.ServiceSpec) { s.Healthy = "any" },
+		"needs the VIP": func(s *cluster.ServiceSpec) {
+			s.VIPs = []cluster.VIPSpec{{Prefix: netip.MustParsePrefix("203.0.113.7/24")}}
+		},
+	} {
+		withRig(t, "", func(r *rig) {
+			r.t.Log(name)
+			change(r.useChecks(portCheck, gatewayCheck))
+			r.promote()
+			r.trace()
+			r.result("gateway", agent.StateFailed)
+			r.wantHealth("unready")
+			r.result("port", agent.StateOK)
+			r.wantLeaveAfter(2*time.Second, false) // the standby may be about to fail too
+			r.wantLeaveAfter(time.Second, name == "moves")
+			ignored := ignoredFailures{"gateway": time.Now()}
+			ignored.report(r.Runner)
+			r.wantAlarm(alarm.CheckFailed, true)
+			r.result("gateway", agent.StateOK)
+			r.wantLeaveAfter(0, false)
+			ignored.report(r.Runner)
+			r.wantAlarm(alarm.CheckFailed, false)
+			r.want("")
+			r.result("gateway", agent.StateFailed)
+			r.result("port", agent.StateFailed)
+			r.wantRecorded("restart 1 of 2: check port")
+		})
+	}
+}
+
+func TestANodeIsReadyOnlyWhileItReachesTheGateway(t *testing.T) {
+	for _, features := range []string{"", "everywhere"} {
+		withRig(t, features, func(r *rig) {
+			r.trace()
+			r.useChecks(gatewayCheck)
+			r.wantHealth("unready")
+			r.result("gateway", agent.StateOK)
+			r.result("gateway", agent.StateFailing)
+			r.wantHealth("ready")
+			r.result("gateway", agent.StateFailed)
+			r.result("gateway", agent.StateOK)
+			r.wantHealth("failed") // the active node may be about to recover too
+			r.wantLeaveAfter(3*time.Second, false)
+			r.want("")
+		})
+	}
+}
+
+func TestAStandbyWithTheSameDiskFailureIsNotReady(t *testing.T) {
+	withRig(t, "", func(r *rig) {
+		r.trace()
+		r.useChecks(cluster.CheckSpec{Name: "array", Kind: "raid"})
+		r.result("array", agent.StateOK)
+		r.wantHealth("ready")
+		r.result("array", agent.StateFailed)
+		r.wantHealth("failed")
+	})
+}
+
+func TestCrashRecoveryIsNotInterruptedBeforeStartTimeout(t *testing.T) {
+	withRig(t, "check", func(r *rig) {
+		r.serve()
+		time.Sleep(time.Minute + time.Second/2)
+		r.inject("probe", errInjected)
+		r.onProcess(supervise.Event{Kind: supervise.Restarting, Role: supervise.Active})
+		r.Tend(r.w.Now())
+		time.Sleep(9 * time.Second)
+		r.Tend(r.w.Now())
+		r.wantHealth("failed") // the outage is reported
+		time.Sleep(2 * time.Second)
+		r.wantHealth("failed failover")
+	})
+}
+
+func TestAnOperatorsRestartResetsTheRestartsOfChecks(t *testing.T) {
+	withRig(t, "", func(r *rig) {
+		r.useChecks(portCheck).OnFailure.Restarts = 1
+		r.promote()
+		for range 2 {
+			r.trace()
+			r.result("port", agent.StateOK)
+			r.result("port", agent.StateFailed)
+			if calls := r.trace(); calls == "" || r.WhyUnwell() != "" {
+				r.t.Fatalf("the service was not restarted: %s", r.WhyUnwell())
+			}
+			r.OrderRestart(decide.Restart{Ordered: true})
+		}
+	})
+}
