@@ -31,8 +31,10 @@ base=$1 dir=$2 net=$3 group=$4 name=$5
 mount -t tmpfs tmpfs /run/systemd
 touch /run/systemd/net
 mount --bind "$net" /run/systemd/net
-mkdir -p "$dir/upper" "$dir/work" "$dir/root"
-mount -t overlay overlay -o "lowerdir=$base,upperdir=$dir/upper,workdir=$dir/work" "$dir/root"
+# A test that fills the root file system provides a disk for it.
+[ ! -e "$dir/root.img" ] || mount -o loop,noinit_itable,X-mount.mkdir "$dir/root.img" "$dir/changes"
+mkdir -p "$dir/changes/upper" "$dir/changes/work" "$dir/root"
+mount -t overlay overlay -o "lowerdir=$base,upperdir=$dir/changes/upper,workdir=$dir/changes/work" "$dir/root"
 if [ -d "$dir/seed" ]; then cp -r "$dir/seed/." "$dir/root/"; mv "$dir/seed" "$dir/seeded"; fi
 # Volumes want no overlay: /var/lib and /srv are on a disk of the machine's own.
 [ -e "$dir/disk.img" ] || { mkdir "$dir/disk"; mkfs.ext4 -q -E lazy_journal_init=1 "$dir/disk.img" 4G; }

@@ -69,6 +69,14 @@ func StartWith(t testing.TB, more []string, names ...string) []*Machine {
 // StartOn is StartWith for a test that needs one particular Debian suite.
 func StartOn(t testing.TB, suite string, more []string, names ...string) []*Machine {
 	t.Helper()
+	ms := create(t, suite, more, names...)
+	bootAll(t, ms)
+	return ms
+}
+
+// create returns machines that have not booted yet.
+func create(t testing.TB, suite string, more []string, names ...string) []*Machine {
+	t.Helper()
 	if os.Getenv("HANODE_MACHINES") == "" {
 		t.Skip("downloads Debian and boots it in containers: make test-machines")
 	}
@@ -86,7 +94,6 @@ func StartOn(t testing.TB, suite string, more []string, names ...string) []*Mach
 	for _, m := range ms {
 		m.furnish(hosts, key)
 	}
-	bootAll(t, ms)
 	return ms
 }
 

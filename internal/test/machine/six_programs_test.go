@@ -144,8 +144,7 @@ func askPostgres(d dialer, addr string, n int) error {
 		return err
 	}
 	cfg.DialFunc = func(_ context.Context, network, addr string) (net.Conn, error) { return d(network, addr) }
-	ctx, cancel := context.WithTimeout(context.Background(), answerLimit)
-	defer cancel()
+	ctx := context.Background() // the dialer sets the deadline
 	c, err := pgconn.ConnectConfig(ctx, cfg)
 	if err != nil {
 		return err

@@ -194,10 +194,14 @@ var table = []entry{
 		{env: "HANODE_PACKAGES=1", packages: "./internal/admin/cli", run: "TestPackagesOfBothArchitectures", timeout: "1h"}}},
 	{suite, "machines", "1 h", "Units, installation and upgrades in containers with systemd", containers, []step{
 		buildRelease(release),
-		{env: "HANODE_MACHINES=1", packages: machine, skip: "^Test(Ansible|SixPrograms)", timeout: "1h"},
+		{env: "HANODE_MACHINES=1", packages: machine, skip: "^Test(Ansible|SixPrograms|Twin)", timeout: "1h"},
 		{env: "HANODE_MACHINES=1 HANODE_SUITE=trixie", packages: machine, run: "Systemd", timeout: "1h"},
 		{env: "HANODE_MACHINES=1 HANODE_RELEASED=$PWD/bin/" + release, packages: lab,
 			run: "TestTheFirstHour|TestAReleasedClusterIsUpgraded", timeout: "1h"}}},
+	{suite, "twin", "40 min", "Outages after mishaps, compared with a single server", "systemd-container, " + qemu + ", " + debian, []step{
+		{packages: machine, run: "^TestTwin$", timeout: "2h",
+			env: "HANODE_TWIN=1 HANODE_MACHINES=1 HANODE_VMS=${ACCEL:-1} HANODE_VMS_SLOWDOWN=$SLOWDOWN " +
+				`HANODE_TWIN_PROGRAMS=$PROGRAMS HANODE_TWIN_MISHAPS=$MISHAPS HANODE_TWIN_BIN=$(abs "$BINARIES")`}}},
 	{suite, "ansible", "10 min", "The Ansible role against containers", containers + ", ansible-core", []step{
 		{env: "HANODE_MACHINES=1 HANODE_ANSIBLE=1", packages: machine, run: "Ansible", timeout: "1h"}}},
 	{suite, "vms", "90 min", "Power cuts, reboots, disks and networks on virtual machines", qemu, []step{
