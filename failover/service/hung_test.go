@@ -6,6 +6,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/agent"
+	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
 )
 
@@ -55,18 +56,16 @@ func TestAHungServiceThatCannotBeStoppedIsNotHandedOver(t *testing.T) {
 	})
 }
 
-func TestFastDetectionAlsoShortensTheStopBeforeARestart(t *testing.T) {
-	for _, c := range []struct {
-		detection        string
-		noResponse, want bool
-	}{{"fast", true, true}, {"fast", false, false}, {"", true, false}} {
-		procs := new(stopRecorder)
+func TestAHungServiceIsRestartedPromptlyWithAnAlarm(t *testing.T) {
+	for _, hung := range []bool{true, false} {
+		procs, alarmed := new(stopRecorder), false
 		s := bare(t, procs, func(decide.Event) {})
-		s.Spec().Detection, s.Spec().Checks = c.detection, []cluster.CheckSpec{{Name: "page"}}
+		s.w.Raise = func(k *alarm.Kind, _ string, _ ...any) { alarmed = k == alarm.Down && !procs.hung }
+		s.Spec().Checks = []cluster.CheckSpec{{Name: "page"}}
 		s.active.Store(true)
-		s.checks = map[string]agent.Status{"page": {Name: "page", State: agent.StateFailed, Hung: c.noResponse}}
-		if s.restartProcesses(t.Context(), orderRestart{why: "check page"}); procs.hung != c.want {
-			t.Errorf("%+v: stopped as hung: %v", c, procs.hung)
+		s.checks = map[string]agent.Status{"page": {Name: "page", State: agent.StateFailed, Hung: hung}}
+		if s.restartProcesses(t.Context(), orderRestart{why: "check page"}); procs.hung != hung || alarmed != hung {
+			t.Errorf("hung: %v, stopped as hung: %v, alarm before the stop: %v", hung, procs.hung, alarmed)
 		}
 	}
 }

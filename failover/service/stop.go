@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/supervise"
 	"github.com/hanode/hanode/internal/base/page"
@@ -65,8 +66,8 @@ func (s *Runner) restartProcesses(ctx context.Context, o orderRestart) {
 		return // the move, or its end, starts what is to run
 	}
 	s.w.Log.Info("restarting the processes", "service", s.Name, "why", o.why)
-	stop := s.procs.Stop
-	if s.Spec().DetectsFast() && s.checkHangs() { // before noteFall discards the results of the checks
+	stop, hung := s.procs.Stop, s.checkHangs() // before noteFall discards the results of the checks
+	if hung {
 		stop = s.procs.StopHung
 	}
 	s.mu.Lock()
@@ -80,6 +81,10 @@ func (s *Runner) restartProcesses(ctx context.Context, o orderRestart) {
 	s.mu.Unlock()
 	if !o.ordered {
 		s.noteFall(o.why)
+	}
+	if hung && !o.ordered && s.active.Load() { // the node clears it when the service is ready again
+		s.w.Raise(alarm.Down, s.Name, fmt.Sprintf("%s is not responding on %s, and is being restarted: %s", s.Name, s.w.Node, o.why),
+			"check its output with hanode service logs "+s.Name)
 	}
 	if failed {
 		s.reportRestart(o.why)
