@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
@@ -175,8 +176,9 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 	if _, err := b.checkVolumeChanges(&in, next); err != nil { // the active node may have failed or changed during the checks
 		return nil, err
 	}
-	if err := b.stopRemoved(ctx, next, r, p); err != nil {
-		return nil, err
+	stopped, err := b.stopRemoved(ctx, next, r, p)
+	if err != nil {
+		return nil, b.startAgain(ctx, r.Who, stopped, err)
 	}
 	b.awaitCleanup(ctx, now, next, r.Remove)
 	change := b.Services.Begin(ctx, r.Order, moves.Change{Kind: moves.KindApply, Version: version + 1})
@@ -184,7 +186,7 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 	o, err := b.Commits.Commit(ctx, commit.Signed(r.Order, &state.Command{SpecApply: &state.SpecApply{Base: version, Source: []byte(r.Text), Compiled: compiled, Remove: r.Remove},
 		Decision: &state.Decision{Kind: "apply", OrderedBy: r.Who, Reason: r.Reason, Outcome: "done", Sentence: fmt.Sprintf("spec version %d was applied by %s%s", version+1, r.Who, guard.Discarded())}}))
 	if err != nil {
-		return nil, err
+		return nil, b.startAgain(ctx, r.Who, stopped, err)
 	}
 	notes = append(notes, b.resetFailoverLimits(ctx, r.Order, now, next)...)
 	unconfirmed, err := change.Confirm(ctx, p)
@@ -232,17 +234,41 @@ func (b *Handlers) inForce() inForce {
 }
 
 // stopRemoved stops what is to be deleted, in good order and before it is: a service that is deleted while it runs ends with its lease, and what
-// takes its address or name meanwhile must wait for that.
-func (b *Handlers) stopRemoved(ctx context.Context, next *cluster.Spec, r api.ApplyRequest, p api.Progress) error {
+// takes its address or name meanwhile must wait for that. It returns the services that were not stopped before, also after an error.
+func (b *Handlers) stopRemoved(ctx context.Context, next *cluster.Spec, r api.ApplyRequest, p api.Progress) (stopped []string, _ error) {
 	for _, name := range r.Remove {
 		if b.Cluster.Snapshot().Tenant(name).No == 0 || b.Commits.HeldHere("stop", name) != nil || next.Service(name) != nil {
 			continue
 		}
+		if !b.Cluster.Snapshot().Tenant(name).Stopped {
+			stopped = append(stopped, name)
+		}
 		if _, err := b.Services.Service(ctx, api.ServiceRequest{Order: api.Order{Who: r.Who, Via: r.Via, Reason: "the service is being removed from the spec"}, Service: name, Action: api.ActionStop}, p); err != nil {
-			return err
+			return stopped, err
 		}
 	}
-	return nil
+	return stopped, nil
+}
+
+// startAgain undoes stopRemoved after an apply has failed or was interrupted, and adds the result to the error.
+func (b *Handlers) startAgain(ctx context.Context, who string, stopped []string, cause error) error {
+	if len(stopped) == 0 {
+		return cause
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+	defer cancel()
+	var results []string
+	for _, name := range stopped {
+		switch _, err := b.Services.Desire(ctx, api.Order{Who: who, Reason: "the apply that would have removed it failed"}, name, "run", 0); {
+		case err == nil:
+			results = append(results, name+" was not removed, and its stop was canceled")
+		case b.Cluster.Snapshot().Tenant(name).No != 0:
+			results = append(results, fmt.Sprintf("%s may stay stopped until you run hanode service start %[1]s", name))
+		}
+	}
+	failure := *api.AsError(cause)
+	failure.Do = strings.Join(append(results, "See hanode status, and apply the spec again"), ". ")
+	return &failure
 }
 
 // addressesFree refuses an address that goes from one service to another while the first one is served. Each node follows when its log does, and one that is behind would answer

@@ -35,7 +35,10 @@ func TestApplyStopsAServiceBeforeItIsDeleted(t *testing.T) {
 	try("deleted", r, `call=stop db > call=commit | log.SpecApply.Remove=db`)
 	try("plan", preview(web, "db"), `Plan.Warnings~stopped and deleted | Plan.Risk.Verdict=lost | !Plan.Discard | !call=stop db`,
 		Spec(db(Volume), web), Inventory("a 9 active"))
-	try("stop fails", r, `failed~injected`, Fail("stop"))
+	try("stop fails", r, `failed~injected | call=run db`, Fail("stop"))
+	try("commit fails", r, `no-quorum~injected | call=stop db > call=run db`, FailCommit(1))
+	try("was stopped before", r, `no-quorum~injected | !call=run db`, Stopped("db"), FailCommit(1))
+	try("cannot start it again", r, `no-quorum~hanode service start db`, FailCommit(1), Fail("run"))
 	try("waits for its disks", r, `took=3s | log`, fenced,
 		After(3*time.Second, EditService("db", func(s *state.Service) { s.Lock.Unclean = lock.Holder{} })))
 	try("disks in use stay protected", preview(db()+web), `refused~may still use*hanode fence status`, fenced)
