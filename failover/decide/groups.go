@@ -76,9 +76,17 @@ func (c *Core) siblings(v *service) (out []plan.Sibling) {
 	for _, o := range c.group(v).siblings {
 		s := c.rec(o)
 		ready, _ := c.activeReport(o)
-		out = append(out, plan.Sibling{Name: s.Name, Ticket: s.Lock.Ticket, First: c.spec(v).StartsAfter(c.spec(o)), Ready: ready && !s.Stopped, Stopped: s.Stopped})
+		out = append(out, plan.Sibling{Name: s.Name, Ticket: s.Lock.Ticket, First: c.spec(v).StartsAfter(c.spec(o)), Ready: ready && !s.Stopped, Stopped: s.Stopped,
+			Waived: s.Stopped && c.vacatedWhileRunning(c.rec(v))})
 	}
 	return out
+}
+
+// vacatedWhileRunning reports whether the last tenure of a service at this site ended with a site move, and no stop has been
+// requested since that tenure began.
+func (c *Core) vacatedWhileRunning(s *state.Service) bool {
+	return s.Lock.Ticket.Holds() && s.Lock.Holder.Node == 0 && s.LastMove != 0 &&
+		!slices.ContainsFunc(c.st.Decisions, func(d state.Decision) bool { return d.ID > s.LastMove && d.Service == s.Name && d.Kind == "stop" })
 }
 
 // stopsLater says whether a member that starts after this service is about to stop too, and still runs.

@@ -13,6 +13,7 @@ type Sibling struct {
 	First   bool // it has to be ready before this service starts
 	Ready   bool // its active node is reachable, and reports it as ready
 	Stopped bool
+	Waived  bool // it is stopped, and this service ran until a site move ended its tenure
 }
 
 // ReasonStartOrder is why a service that runs is not protected: it would have to wait for another member of its group.
@@ -22,10 +23,10 @@ const ReasonStartOrder = "start-order"
 const KindSiteMove = "site-switchover"
 
 // awaited names a member of the group that must become ready before the service is granted, or returns "".
-// A stopped member does not delay a failover, because the service was running without it.
+// A stopped member does not delay a failover or the rollback of a site move, because the service was running without it.
 func (s *Service) awaited(failover bool) string {
 	for _, o := range s.Siblings {
-		if o.First && !o.Ready && !(failover && o.Stopped) {
+		if o.First && !o.Ready && !(failover && o.Stopped) && !o.Waived {
 			return o.Name
 		}
 	}

@@ -13,6 +13,8 @@ type SiteMoveRequest struct {
 	AcceptLoss bool `json:"accept_loss,omitempty" doc:"Move the service even if the replica may be missing acknowledged writes."`
 	// ConcededTerm is SiteLock.ConcededTerm of the other site, as the operator has just read it there. For a claim.
 	ConcededTerm string `json:"conceded_term,omitempty" doc:"Claim only: the code that 'hanode site status' shows at the other site."`
+	// KeepStopped is set by the rollback of a group's move.
+	KeepStopped bool `json:"keep_stopped,omitempty" doc:"Move a group even if some of its services are stopped at the target site. They stay stopped."`
 }
 
 // States of a service that has two sites, as one of them sees it.

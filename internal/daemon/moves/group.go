@@ -28,7 +28,7 @@ func (m *SiteMove) prepareGroup(ctx context.Context) (err error) {
 	owned := func(s *snapshot.Shared) bool { return s.State != api.SiteAway }
 	m.Heirs, err = commit.PersistOn(ctx, m.clock, m.p, func() ([]*Heir, error) {
 		asked := m.clock.Now()
-		all := m.sites.Survey(ctx)
+		all := m.surveyGroup(ctx)
 		m.Unit = survey.UnitOf(m.sites.SharedNow(), m.s).Where(owned)
 		switch {
 		case len(m.Unit) == 0:
@@ -43,6 +43,31 @@ func (m *SiteMove) prepareGroup(ctx context.Context) (err error) {
 		return m.groupHeirs(all, asked, within)
 	})
 	return err
+}
+
+// surveyGroup asks all nodes. With KeepStopped, a replica is usable although its service is stopped at the other site.
+func (m *SiteMove) surveyGroup(ctx context.Context) survey.Views {
+	all := m.sites.Survey(ctx)
+	if !m.r.KeepStopped {
+		return all
+	}
+	for _, node := range all.NodesAt(m.s.Peer) {
+		for _, name := range m.s.GroupMembers {
+			k, l := all.CopyOf(node, name, node), all.ServiceOf(node, name).Lock
+			if k == nil || k.State == "resync" || k.State == "unknown" || l == nil || l.Unbar == nil || l.LastActive != "" {
+				continue
+			}
+			if c, _ := l.Unbar.Operation(); isStart(c.Request) {
+				k.Unable = ""
+			}
+		}
+	}
+	return all
+}
+
+func isStart(request any) bool {
+	r, ok := request.(api.ServiceRequest)
+	return ok && r.Action == api.ActionStart
 }
 
 // groupHeirs chooses the heirs from one survey. within is how long to wait for replicas that are not ready.
@@ -145,7 +170,7 @@ func (m *SiteMove) releaseGroup(ctx context.Context, patience time.Duration) (ta
 func (m *SiteMove) compareGroup(ctx context.Context) ([]handed, error) {
 	return commit.PersistOn(ctx, m.clock, m.p, func() (has []handed, _ error) {
 		asked := m.clock.Now()
-		all := m.sites.Survey(ctx)
+		all := m.surveyGroup(ctx)
 		for i, s := range m.Unit {
 			h, err := m.unfedHeir(s.Name, all, asked, m.Heirs[i].Node)
 			if _, passes := commit.Passes(err); passes && all.Restarting(s) {

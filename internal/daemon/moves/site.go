@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -88,36 +87,45 @@ func (m *SiteMove) Run(ctx context.Context, trip time.Duration) (*api.Outcome, e
 		return nil, m.refuse("another command is already moving the "+what, seeStatus)
 	}
 	defer m.leaving.Delete(m.s.Unit())
-	reversible := m.isReversible(ctx)
+	serving := m.restorable(ctx)
 	out, err := run(ctx, trip)
-	if m.failedThere && reversible {
-		err = m.rollBack(context.WithoutCancel(ctx), *api.AsError(err))
+	if m.failedThere && len(serving) > 0 {
+		err = m.rollBack(context.WithoutCancel(ctx), *api.AsError(err), serving)
 	}
 	return out, err
 }
 
-// isReversible reports whether the services serve clients here, so that a return would help.
+// restorable returns the services that serve clients here, or nil if a return would not help because one has failed.
 // Rollbacks cannot alternate forever, because a node refuses a move while it runs another.
-func (m *SiteMove) isReversible(ctx context.Context) bool {
+func (m *SiteMove) restorable(ctx context.Context) (serving []string) {
 	if m.Ops.SiteSwitchover == nil || m.r.AcceptLoss {
-		return false
+		return nil
 	}
 	st, err := m.env.Status(ctx, api.StatusQuery{Local: true})
-	return err == nil && !slices.ContainsFunc(m.Unit, func(s *snapshot.Shared) bool {
-		return st.Service(s.Name) == nil || st.Service(s.Name).State != api.StateActive
-	})
+	if err != nil {
+		return nil
+	}
+	for _, s := range m.Unit {
+		switch v := st.Service(s.Name); {
+		case v != nil && v.State == api.StateActive:
+			serving = append(serving, s.Name)
+		case v == nil || v.State != api.StateStopped:
+			return nil
+		}
+	}
+	return serving
 }
 
 // rollBack requests an ordinary site switchover to this site, which cannot lose data.
-func (m *SiteMove) rollBack(ctx context.Context, failure api.Error) error {
+func (m *SiteMove) rollBack(ctx context.Context, failure api.Error, serving []string) error {
 	subject, home := survey.Subject(m.s), m.s.Holder
 	commit.TellStep(m.p, "%s is not healthy at %s; moving it back to %s", subject, m.s.Peer, home)
 	r := api.SiteMoveRequest{Order: api.Order{Who: m.r.Who, Reason: rollbackOf + "the " + m.what(), SkipVerify: m.r.SkipVerify},
-		Service: m.s.Name, To: home}
+		Service: m.s.Name, To: home, KeepStopped: len(serving) < len(m.Unit)}
 	for began := m.clock.Now(); ; {
 		_, err := m.Ops.SiteSwitchover(ctx, r, m.p)
 		if err == nil {
-			_, err = m.Served(ctx, m.s.Name, "rollback", 0, nil)
+			_, err = m.Served(ctx, serving[len(serving)-1], "rollback", 0, nil)
 		}
 		if err == nil {
 			return &api.Error{Code: api.CodeFailed, What: m.what() + " failed and was rolled back",

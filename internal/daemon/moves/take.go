@@ -155,6 +155,12 @@ func (m *SiteMover) AwaitTaken(ctx context.Context, s *snapshot.Shared, parts []
 	for _, part := range parts {
 		taken = append(taken, part.Decision)
 	}
+	staysStopped := func(d *state.Decision) bool {
+		return m.env.Snapshot().Tenant(d.Service).Stopped && m.policyStop(d.Service) == ""
+	}
+	if starting := slices.DeleteFunc(slices.Clone(taken), staysStopped); len(starting) > 0 {
+		taken = starting
+	}
 	out, ids, err := m.allStarted(ctx, taken, zero, p)
 	if err != nil {
 		return nil, err

@@ -25,16 +25,9 @@ func startTwoSites(w *bubble.World, lyon string, services ...string) *movingSite
 	for i, name := range services {
 		group := ""
 		if len(services) > 1 {
-			group = fmt.Sprintf("group = \"shop\"\nafter = %q", services[:i])
+			group = "group = \"shop\"\nafter = " + strings.ReplaceAll(fmt.Sprintf("%q", services[:i]), " ", ", ")
 		}
-		text += w.Spec(fmt.Sprintf(`service %q {
-  nodes = ["a"]
-  %s
-  process "main" { start = ["/bin/true"] }
-  volume "data" { path = "$DIR/%[1]s" }
-  remote "lyon" {}
-}
-`, name, group))
+		text += groupMember(name, group)
 	}
 	s := &movingSites{w, map[string]*bubble.Machine{}, services}
 	for _, m := range append(w.Site("paris", "a"), w.Site("lyon", strings.Fields(lyon)...)...) {
