@@ -205,6 +205,8 @@ type ProcessSpec struct {
 	MonitorTimeout time.Duration `json:"monitor_timeout,omitempty"` // OCF; 0: as the metadata advises
 
 	AllowUnfenced bool `json:"allow_unfenced,omitempty"` // it may hand work to another daemon
+
+	SignalAfterStop bool `json:"signal_after_stop,omitempty"`
 }
 
 // Account is the user and group that a hook, an exec check or an alert program runs as. The zero value is the daemon's own account.

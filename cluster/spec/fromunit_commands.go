@@ -257,8 +257,7 @@ func (c *converter) stop() {
 		case u.err != nil:
 			c.record(u.from, UnitDiffers, "omitted because "+u.err.Error()+". The stop signal is sent instead")
 		default:
-			c.process.Stop = u.argv
-			c.record(u.from, UnitDiffers, "hanode sends the stop signal only if this command fails. Remove the stop key if the command does not stop the program")
+			c.process.Stop, c.process.SignalAfterStop = u.argv, true
 			if (u.keepsRoot() || c.rootHooks) && c.process.User != "" {
 				c.record(u.from, UnitDiffers, "the command runs as "+c.process.User+", not as root")
 			}

@@ -242,3 +242,10 @@ func FuzzConvertUnit(f *testing.F) {
 		}
 	})
 }
+
+func TestAConvertedStopCommandIsFollowedByTheSignal(t *testing.T) {
+	c, _ := converted(t, "ExecStart=app\nExecStop=/bin/true")
+	if !mustParse(t, c.Text).Services[0].Processes[0].SignalAfterStop {
+		t.Errorf("signal_after_stop is not set:\n%s", c.Text)
+	}
+}

@@ -60,6 +60,8 @@ func (p *proc) stopWithin(limit time.Duration, reason string, done chan error) {
 	p.command("stop", p.spec.Stop, limit, func(err error) {
 		if err != nil {
 			p.s.log.Warn("the stop command failed; sending the stop signal instead", "process", p.spec.Name, "error", err)
+		}
+		if err != nil || p.spec.SignalAfterStop {
 			p.sendStop(r)
 		}
 	})

@@ -262,8 +262,11 @@ func TestAStopCommandAndAnotherSignal(t *testing.T) {
 	bySignal.StopSignal = "INT"
 	broken := sh("broken", `trap 'echo term; exit 0' TERM; echo up; `+forever)
 	broken.Stop = []string{"/bin/false"}
-	w := newWorld(t, nil, byCommand, bySignal, broken)
+	soft := sh("soft", `trap 'echo term; exit 0' TERM; echo up; `+forever)
+	soft.Stop, soft.SignalAfterStop = []string{"/bin/true"}, true
+	w := newWorld(t, nil, byCommand, bySignal, broken, soft)
 	w.start(Active)
+	w.line("soft: up")
 	w.line("sig: ready")
 	w.line("broken: up")
 	if err := w.Stop(within(t, tier.Timeout(10*time.Second))); err != nil {
@@ -273,6 +276,7 @@ func TestAStopCommandAndAnotherSignal(t *testing.T) {
 	w.line("cmd: bye")
 	w.line("sig: int")
 	w.line("broken: term")
+	w.line("soft: term")
 	if w.count(StopKilled) != 0 {
 		t.Error("somebody was killed")
 	}

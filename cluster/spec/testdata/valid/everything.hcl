@@ -133,6 +133,7 @@ service "db" {
     start             = ["/usr/bin/app", "--name", "costs $${5}", "a \"b\" \\ c"]
     stop              = ["/usr/bin/app", "--stop"]
     stop_signal       = "QUIT"
+    signal_after_stop = true
     stop_timeout      = "1m30s"
     start_timeout     = "5m"
     ready             = "notify"
