@@ -56,6 +56,7 @@ type ServiceSpec struct {
 	Requires      []string      `json:"requires,omitempty"`
 	Apart         []string      `json:"apart,omitempty"`
 	Group         string        `json:"group,omitempty"` // also set where After or Requires implies a group
+	Joins         string        `json:"joins,omitempty"` // replaces Group while this site defers the membership
 	After         []string      `json:"after,omitempty"`
 	SameFiles     []string      `json:"same_files,omitempty"`
 	Priority      int           `json:"priority"`

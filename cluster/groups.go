@@ -60,3 +60,58 @@ func NamesOf(services []*ServiceSpec) (names []string) {
 	}
 	return names
 }
+
+// DeferJoins takes some services out of their groups, and records each group in Joins (A6). The remaining members keep
+// their start order, and those that a deferred one would have tied to one node stay tied.
+func (s *Spec) DeferJoins(names []string) {
+	for _, name := range names {
+		members, out := s.GroupOf(name), s.Service(name)
+		if members == nil {
+			continue
+		}
+		isMember := func(n string) bool { return slices.Contains(NamesOf(members), n) }
+		required := slices.DeleteFunc(slices.Clone(out.Requires), func(n string) bool { return !isMember(n) })
+		for _, m := range members {
+			if m.StartsAfter(out) {
+				m.After = replaced(m.After, name, slices.Concat(out.After, required))
+			}
+			if slices.Contains(m.Requires, name) {
+				m.Requires = replaced(m.Requires, name, required)
+			}
+		}
+		out.Group, out.Joins, out.After, out.Requires = "", out.Group, nil, slices.DeleteFunc(out.Requires, isMember)
+	}
+	for _, name := range names { // a group must not have the name of a service outside it
+		if members := s.Members(name); members != nil {
+			s.renameGroup(name, members[0].Name)
+		}
+	}
+}
+
+// replaced returns a sorted list of names with others in the place of one.
+func replaced(names []string, old string, others []string) []string {
+	all := slices.DeleteFunc(slices.Concat(names, others), func(n string) bool { return n == old })
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+func (s *Spec) renameGroup(from, to string) {
+	for i := range s.Services {
+		switch sv := &s.Services[i]; from {
+		case sv.Group:
+			sv.Group = to
+		case sv.Joins:
+			sv.Joins = to
+		}
+	}
+}
+
+// Joining returns the services whose membership of a group is deferred. s may be nil.
+func (s *Spec) Joining() (names []string) {
+	for i := 0; s != nil && i < len(s.Services); i++ {
+		if s.Services[i].Joins != "" {
+			names = append(names, s.Services[i].Name)
+		}
+	}
+	return names
+}

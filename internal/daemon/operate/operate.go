@@ -111,6 +111,7 @@ func New(cfg Config) *Backend {
 		Reporter: b.Reporter, Verifier: b.Verifier, Services: b.Services, Member: cfg.Member, Sites: cfg.Sites,
 		Tickets: cfg.Tickets, Mover: mover, Points: points})
 
+	b.Specs.CanTakeOver = b.Sites.CanTakeOver
 	mover.StateDir = cfg.Dir.Path
 	mover.Ops = moves.Operations{NoQuorum: commits.NoQuorum, StatusOf: b.Reporter.StatusOf, IsUnhealthyOn: b.Services.IsUnhealthyOn,
 		Desire: b.Services.Desire, Switchover: b.Services.Switchover, SiteSwitchover: b.Sites.SiteSwitchover,

@@ -77,16 +77,35 @@ func reunite(s survey.Views, shared []snapshot.Shared, sv *snapshot.Shared) *api
 // outlooks lists the outlooks of a site's loss from best to worst.
 var outlooks = []api.Outlook{api.OutlookFailover, api.OutlookManual, api.OutlookUnknown, api.OutlookDown}
 
+// isJoining reports whether the site that would take a service over has yet to add it to its group (A6).
+func isJoining(s survey.Views, sv *snapshot.Shared) bool {
+	if sv.State == api.SiteAway || sv.Group == "" {
+		return sv.State == api.SiteAway && sv.Spec.Joins != ""
+	}
+	nodes := s.NodesAt(sv.Other)
+	return len(nodes) > 0 && !slices.ContainsFunc(nodes, func(node string) bool {
+		there := s.ServiceOf(node, sv.Name)
+		return there.Name == "" || there.Group != ""
+	})
+}
+
 // joinGroups gives every member the outlook of its group, which is that of its weakest member. views are in the order of shared.
 func joinGroups(s survey.Views, shared []snapshot.Shared, views []api.SiteService) {
 	own := slices.Clone(views)
+	joining := map[string]bool{}
+	for i := range shared {
+		joining[shared[i].Name] = isJoining(s, &shared[i])
+	}
 	for i := range shared {
 		sv, v := &shared[i], &views[i]
+		if joining[sv.Name] {
+			v.Notes = append(v.Notes, fmt.Sprintf("%s is new in group %s, which fails over without it until %s can take it over", sv.Name, cmp.Or(sv.Group, sv.Spec.Joins), sv.Other))
+		}
 		if sv.Group == "" {
 			continue
 		}
 		for _, o := range own {
-			if o.Group == sv.Group && slices.Index(outlooks, o.Outlook) > slices.Index(outlooks, v.Outlook) {
+			if o.Group == sv.Group && !joining[o.Name] && slices.Index(outlooks, o.Outlook) > slices.Index(outlooks, v.Outlook) {
 				v.Outlook, v.IfLost = o.Outlook, fmt.Sprintf("%s (as for %s, which is in the same group)", o.IfLost, o.Name)
 				v.NotAutomatic = cmp.Or(v.NotAutomatic, o.NotAutomatic)
 			}
@@ -97,7 +116,8 @@ func joinGroups(s survey.Views, shared []snapshot.Shared, views []api.SiteServic
 			v.Remedy = api.OpSiteSwitchover.Command(api.SiteMoveRequest{Service: sv.Name, To: sv.Other, AcceptLoss: true}).On(r.Node, r.Site, r.Text)
 		}
 		if !u.Divided() {
-			if heirs, whyNot := s.Takers(u, always); heirs == nil && len(s.NodesAt(sv.Other)) > 0 {
+			moving := u.Where(func(m *snapshot.Shared) bool { return m == sv || !joining[m.Name] })
+			if heirs, whyNot := s.Takers(moving, always); heirs == nil && len(s.NodesAt(sv.Other)) > 0 {
 				v.Outlook, v.IfLost = api.OutlookDown, fmt.Sprintf("DOWN, because %s cannot take over group %s: %s", sv.Other, sv.Group, whyNot)
 				if sv.State == api.SiteAway && sv.Isolated {
 					v.Outlook, v.IfLost = api.OutlookUnknown, unknownIfIsolated+sv.Other

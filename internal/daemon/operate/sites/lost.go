@@ -186,7 +186,7 @@ func (d *declaration) failover(ctx context.Context) (*api.Outcome, error) {
 	plan := &api.Plan{Order: fmt.Sprintf("%s, %s to %s", d.what, s.Peer, s.Other), OutageMs: api.NotKnown, Risk: away.Loss(risks), VerifiedOff: d.silentParties(),
 		Warnings: []string{heardText},
 		Steps:    numbered(append([]api.Step{{Text: "take over " + survey.Subject(s) + " from " + s.Peer, Who: []string{heirs[0].Node}}}, startSteps(away, heirs, "from the newest replica at this site that can take over")...))}
-	warnings := append(d.placementWarnings(away, heirs), d.newerReplicas(away, heirs)...)
+	warnings := slices.Concat(d.placementWarnings(away, heirs), d.newerReplicas(away, heirs), d.leftBehind())
 	plan.Warnings = slices.Concat(warnings, plan.Warnings)
 	if len(away.Where(survey.HasVolumes)) > 0 {
 		plan.Warnings = append(plan.Warnings, "writes that only "+s.Peer+" has are saved there as divergent writes when it returns")
@@ -281,6 +281,17 @@ func (d *declaration) placementWarnings(away survey.Unit, heirs []*api.SiteCopy)
 		return nil
 	}
 	return []string{why + ". To fix this, " + survey.PlacementRemedy(d.s.Other)}
+}
+
+// leftBehind names the new members that do not fail over with their group (A6).
+func (d *declaration) leftBehind() (warnings []string) {
+	spec := d.Cluster.Snapshot().State().Compiled()
+	for _, name := range spec.Joining() {
+		if spec.Service(name).Joins == d.s.Group {
+			warnings = append(warnings, fmt.Sprintf("%s is not taken over with group %s, because it is new and not ready at this site. The other services start without it", name, d.s.Group))
+		}
+	}
+	return warnings
 }
 
 // newerReplicas warns about the replicas at this site that are ahead of the chosen ones.
@@ -400,4 +411,10 @@ func (b *Handlers) Candidates(ctx context.Context, services []string) (all []tic
 		all = append(all, tickets.Candidate{Node: heir.Node, Age: loss.AgeMs.D()})
 	}
 	return all, whyNot
+}
+
+// CanTakeOver reports whether a node of this site could start a service if its site were lost now.
+func (b *Handlers) CanTakeOver(ctx context.Context, service string) bool {
+	_, whyNot := b.Candidates(ctx, []string{service})
+	return whyNot == ""
 }

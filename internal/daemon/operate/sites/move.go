@@ -144,6 +144,9 @@ func (b *Handlers) expect(ctx context.Context, from site.Caller, k site.Block) (
 	if !b.News.Wait(ctx, func() bool { return b.blocks.BlockOf(b.specText(), k.Service) == k.Text }) {
 		return nil, &site.Refused{Why: b.Sites.Own() + " has not received the latest spec of the service", Do: "run hanode alarm list on " + b.Self}
 	}
+	if !b.News.Wait(ctx, func() bool { return !slices.Contains(b.Cluster.Snapshot().State().Compiled().Joining(), k.Service) }) {
+		return nil, &site.Refused{Why: k.Service + " has not joined its group at " + b.Sites.Own() + " yet", Do: "see hanode site status"}
+	}
 	return nil, nil
 }
 

@@ -44,6 +44,7 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 	if len(ds) > 0 {
 		return nil, invalid(ds)
 	}
+	next.DeferJoins(now.Joining())
 	changes := spec.Diff(now, next)
 	if err := b.ownedHere(&in, next, r.Text, changes); err != nil {
 		return nil, err

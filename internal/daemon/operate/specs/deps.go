@@ -41,6 +41,8 @@ type Deps struct {
 	Member    localMember
 	Mesh      mesh
 	Sites     otherSites
+
+	CanTakeOver func(ctx context.Context, service string) bool // from the other site, if that were lost now
 }
 
 type committer interface {

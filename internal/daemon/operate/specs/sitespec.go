@@ -287,6 +287,7 @@ func (in *inForce) copyOf(told *site.Told) (*state.Command, error) {
 	if err != nil {
 		return nil, err
 	}
+	next.DeferJoins(in.deferred(next))
 	compiled, err := next.Encode()
 	if err != nil {
 		return nil, err
@@ -346,6 +347,9 @@ func (b *Handlers) CopySpecs(ctx context.Context, report func(site string, err e
 			if report(v.Site, err); err != nil {
 				changed, again = nil, time.After(copyAgain) // a refused command is news of the log too
 			}
+		}
+		if b.completeJoins(ctx) && again == nil {
+			changed, again = nil, time.After(joinEvery)
 		}
 		select {
 		case <-ctx.Done():
