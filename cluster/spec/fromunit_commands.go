@@ -258,6 +258,7 @@ func (c *converter) stop() {
 			c.record(u.from, UnitDiffers, "omitted because "+u.err.Error()+". The stop signal is sent instead")
 		default:
 			c.process.Stop, c.process.SignalAfterStop = u.argv, true
+			c.record(u.from, UnitCarried, "")
 			if (u.keepsRoot() || c.rootHooks) && c.process.User != "" {
 				c.record(u.from, UnitDiffers, "the command runs as "+c.process.User+", not as root")
 			}

@@ -194,7 +194,7 @@ func TestAUnitThatWouldGainRightsOrNotStartIsLeftToSystemd(t *testing.T) {
 }
 
 func TestEveryOtherLineOfAUnitIsReported(t *testing.T) {
-	reported := []string{"Nice=5", "LimitNOFILE=infinity", "MemoryMax=50%", "MemoryMax=2G", "LimitRTPRIO=99", "LimitMEMLOCK=lots", "KillSignal=SIGRTMIN+3", "TimeoutStartSec=soon", "ExecReload=/bin/true", "ExecStop=/usr/bin/app stop", "no equals sign",
+	reported := []string{"Nice=5", "LimitNOFILE=infinity", "MemoryMax=50%", "MemoryMax=2G", "LimitRTPRIO=99", "LimitMEMLOCK=lots", "KillSignal=SIGRTMIN+3", "TimeoutStartSec=soon", "ExecReload=/bin/true", "no equals sign",
 		"ExecCondition=/bin/true", "Type=oneshot", "[Unit]\nRequires=db.service", "[Unit]\nConditionPathExists=/etc/app", "[Install]\nRequiredBy=x.target", "[service]\nUser=app", "EnvironmentFile=-/no"}
 	for _, lines := range reported {
 		c, _ := converted(t, "ExecStart=app\n"+lines)
