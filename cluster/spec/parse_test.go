@@ -124,7 +124,7 @@ func eachKey(b *Block, f func(*Block, *Key)) {
 // Every field of the compiled spec is some key's, a label, or derived: a field that is added to cluster.Spec and
 // forgotten in the table would never be set, rendered or compared.
 func TestEveryFieldOfTheCompiledSpecIsInTheTable(t *testing.T) {
-	reached := map[string]bool{"cluster.VIPSpec.prefix": true, "cluster.ServiceSpec.home": true, "cluster.OnFailure.backoff_max": true, "cluster.CheckSpec.kind": true, "cluster.AlertSpec.kind": true}
+	reached := map[string]bool{"cluster.VIPSpec.prefix": true, "cluster.ServiceSpec.joins": true, "cluster.ServiceSpec.home": true, "cluster.OnFailure.backoff_max": true, "cluster.CheckSpec.kind": true, "cluster.AlertSpec.kind": true}
 	s := mustParse(t, string(validFile(t, "everything")))
 	walk(Root(), s, "", "", func(b *Block, v any, _, _ string) {
 		if m, ok := v.(*namedMember); ok {

@@ -21,7 +21,7 @@ type groupModel struct {
 	at    uint64
 	split uint64 // the first world in which both sites run a member
 
-	joined bool // web has just joined the group at site A, in manual mode, and site B has not received that
+	joined bool // web has just joined the group at site A, in manual mode, and site B has not received that, or defers it (A6)
 }
 
 // known is the group as the log of a site has it.

@@ -116,8 +116,8 @@ func joinGroups(s survey.Views, shared []snapshot.Shared, views []api.SiteServic
 			v.Remedy = api.OpSiteSwitchover.Command(api.SiteMoveRequest{Service: sv.Name, To: sv.Other, AcceptLoss: true}).On(r.Node, r.Site, r.Text)
 		}
 		if !u.Divided() {
-			moving := u.Where(func(m *snapshot.Shared) bool { return m == sv || !joining[m.Name] })
-			if heirs, whyNot := s.Takers(moving, always); heirs == nil && len(s.NodesAt(sv.Other)) > 0 {
+			moving := u.Where(func(m *snapshot.Shared) bool { return !joining[m.Name] })
+			if heirs, whyNot := s.Takers(moving, always); heirs == nil && !joining[sv.Name] && len(s.NodesAt(sv.Other)) > 0 {
 				v.Outlook, v.IfLost = api.OutlookDown, fmt.Sprintf("DOWN, because %s cannot take over group %s: %s", sv.Other, sv.Group, whyNot)
 				if sv.State == api.SiteAway && sv.Isolated {
 					v.Outlook, v.IfLost = api.OutlookUnknown, unknownIfIsolated+sv.Other
