@@ -109,11 +109,7 @@ func (s *Server) listen() (net.Listener, error) {
 	if n := sockets.Simulated(); n != nil {
 		return n.Listen(s.cfg.Socket)
 	}
-	ln, err := s.createSocket()
-	if err != nil {
-		return nil, err
-	}
-	return &controlSocket{server: s, current: ln}, nil
+	return sockets.Recreating(s.cfg.Socket, s.cfg.Log, s.createSocket)
 }
 
 // createSocket uses a temporary name first, so that nobody sees the socket before its mode is right, and so that a

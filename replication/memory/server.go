@@ -33,6 +33,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/boottime"
 	"github.com/hanode/hanode/internal/base/page"
+	"github.com/hanode/hanode/internal/base/sockets"
 	"github.com/hanode/hanode/replication/insync"
 	"github.com/hanode/hanode/replication/memory/image"
 	"github.com/hanode/hanode/replication/memory/store"
@@ -92,7 +93,7 @@ type Server struct {
 	store *store.Store
 	page  *page.Reader
 	clock func() cluster.Instant // of the deadline page
-	ln    *net.UnixListener
+	ln    net.Listener
 	list  []*region // by number, from 1
 
 	mu       sync.Mutex     // everything below; never held while a connection is written or a region's lock is waited for
@@ -208,28 +209,44 @@ func (s *Server) listen() error {
 	if s.cfg.Socket == "" {
 		return nil
 	}
-	if err := os.MkdirAll(filepath.Dir(s.cfg.Socket), 0o755); err != nil {
+	dir := filepath.Dir(s.cfg.Socket)
+	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	if err := os.Remove(s.cfg.Socket); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	ln, err := net.ListenUnix("unixpacket", &net.UnixAddr{Name: s.cfg.Socket, Net: "unixpacket"})
+	original, err := os.Stat(dir)
 	if err != nil {
 		return err
 	}
-	s.ln = ln
+	// logind's RemoveIPC deletes the socket when the application's user logs out.
+	s.ln, err = sockets.Recreating(s.cfg.Socket, s.log, func() (*net.UnixListener, error) {
+		if now, err := os.Stat(dir); err != nil || !os.SameFile(now, original) { // in /dev/shm, a new one could be anybody's
+			return nil, fmt.Errorf("the directory %s was deleted", dir)
+		}
+		return s.createSocket()
+	})
+	return err
+}
+
+func (s *Server) createSocket() (*net.UnixListener, error) {
+	if err := os.Remove(s.cfg.Socket); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, err
+	}
+	ln, err := net.ListenUnix("unixpacket", &net.UnixAddr{Name: s.cfg.Socket, Net: "unixpacket"})
+	if err != nil {
+		return nil, err
+	}
 	mode := s.cfg.SocketMode
 	if mode == 0 {
 		mode = 0o660
 	}
-	if err := os.Chmod(s.cfg.Socket, mode); err != nil {
-		return err
+	if err = os.Chmod(s.cfg.Socket, mode); err == nil && s.cfg.SocketUID > 0 {
+		err = os.Chown(s.cfg.Socket, s.cfg.SocketUID, -1)
 	}
-	if s.cfg.SocketUID > 0 {
-		return os.Chown(s.cfg.Socket, s.cfg.SocketUID, -1)
+	if err != nil {
+		ln.Close()
+		return nil, err
 	}
-	return nil
+	return ln, nil
 }
 
 // Close gives everything back that NewServer took, if Serve was not called.

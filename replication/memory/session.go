@@ -91,16 +91,16 @@ func (o *opened) release() {
 	o.r.mu.Unlock()
 }
 
-func (s *Server) accept(ln *net.UnixListener) {
+func (s *Server) accept(ln net.Listener) {
 	for {
-		accepted, err := ln.AcceptUnix()
+		accepted, err := ln.Accept()
 		if err != nil {
 			if !errors.Is(err, net.ErrClosed) {
 				s.log.Warn("cannot accept connections on the application socket", "err", err)
 			}
 			return
 		}
-		conn, err := socket.Take(accepted)
+		conn, err := socket.Take(accepted.(*net.UnixConn))
 		if err == nil {
 			err = conn.SetWriteDeadline(time.Now().Add(time.Second))
 		}

@@ -1,5 +1,7 @@
 // Package sockets lets a test in simulated time replace the sockets of the daemon with a network in memory.
 // A goroutine that waits on a real socket would keep the clock of a testing/synctest bubble from advancing.
+//
+// It also has a listener that recreates a deleted Unix socket.
 package sockets
 
 import (

@@ -17,6 +17,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/sockets"
 	"github.com/hanode/hanode/internal/daemon/arbiter"
 	"github.com/hanode/hanode/internal/daemon/member"
 )
@@ -57,18 +58,11 @@ func serve(ctx context.Context, w *Witness, o api.RunOptions) error {
 	if o.Socket == "" {
 		return nil
 	}
-	if err := os.MkdirAll(filepath.Dir(o.Socket), 0o755); err != nil {
-		return fmt.Errorf("cannot create the socket directory: %w", err)
-	}
-	_ = os.Remove(o.Socket)
-	l, err := net.Listen("unix", o.Socket)
+	l, err := sockets.Recreating(o.Socket, w.log, func() (*net.UnixListener, error) { return createSocket(o.Socket) })
 	if err != nil {
-		return fmt.Errorf("cannot listen on the witness socket: %w", err)
-	}
-	defer os.Remove(o.Socket)
-	if err := os.Chmod(o.Socket, 0o600); err != nil {
 		return err
 	}
+	defer l.Close()
 	stop := context.AfterFunc(ctx, func() { l.Close() })
 	defer stop()
 	for {
@@ -83,6 +77,22 @@ func serve(ctx context.Context, w *Witness, o api.RunOptions) error {
 		_ = json.NewEncoder(c).Encode(live(w, o))
 		c.Close()
 	}
+}
+
+func createSocket(path string) (*net.UnixListener, error) {
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return nil, fmt.Errorf("cannot create the socket directory: %w", err)
+	}
+	_ = os.Remove(path)
+	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
+	if err != nil {
+		return nil, fmt.Errorf("cannot listen on the witness socket: %w", err)
+	}
+	if err := os.Chmod(path, 0o600); err != nil {
+		l.Close()
+		return nil, err
+	}
+	return l, nil
 }
 
 func live(w *Witness, o api.RunOptions) *api.WitnessStatus {

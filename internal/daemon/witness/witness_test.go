@@ -188,6 +188,8 @@ func TestAWitnessNotifiesSystemdAndClosesItsSockets(t *testing.T) {
 			t.Errorf("%s is not private: %v, %v", socket, info, err)
 		}
 	}
+	m.must(os.Remove(o.Socket))
+	m.await("the deleted socket is recreated", func(*api.WitnessStatus) bool { _, err := os.Stat(o.Socket); return err == nil })
 	cancel()
 	m.must(<-done)
 	if open := sysfault.OpenFiles(dir + "/state"); len(open) > 0 {
