@@ -92,6 +92,9 @@ func Main(args []string) int {
 		fmt.Fprintln(os.Stderr, "volume-server is an internal command that only the daemon runs:", err)
 		return 2
 	}
+	// The OOM killer should choose the application that uses the memory, even if that consists of many small processes.
+	// Unlike the daemon, this process is not exempt. Without CAP_SYS_RESOURCE the write fails, which the daemon has logged.
+	_ = os.WriteFile("/proc/self/oom_score_adj", []byte("-500"), 0)
 	go boundHeap(context.Background(), heapLimit, heapLook)
 	if err := serve(w, r, file, log, engineFor); err != nil {
 		log.Error("the volume server is exiting", "err", err)

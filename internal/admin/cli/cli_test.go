@@ -105,3 +105,19 @@ func TestAUnitThatSomebodyChangedIsNotOverwritten(t *testing.T) {
 		t.Error("overwrote a unit that somebody changed")
 	}
 }
+
+func TestTheUnitOfAnEarlierVersionIsReplaced(t *testing.T) {
+	root := t.TempDir()
+	u := Unit{Name: "hanode", Node: true, Exec: []string{"x"}}
+	path, err := u.Install(root)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(path, []byte(strings.Replace(u.Text(), separateLimits, "", 1)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	_, err = u.Install(root)
+	if text, _ := os.ReadFile(path); err != nil || !strings.Contains(string(text), "\nTasksMax=") {
+		t.Errorf("%v:\n%s", err, text)
+	}
+}

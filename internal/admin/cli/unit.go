@@ -15,6 +15,10 @@ const (
 	packagedDir = "/usr/lib/systemd/system"
 )
 
+// separateLimits lets the daemon set limits for each service. One service may use three quarters of TasksMax, which leaves
+// systemd's default of 15% for the rest. systemd before 254 ignores DelegateSubgroup, so TasksMax must still protect the machine.
+const separateLimits = "DelegateSubgroup=daemon\nTasksMax=60%\n"
+
 // Unit is a systemd unit of one of the daemons.
 type Unit struct {
 	Name        string // "hanode"
@@ -49,6 +53,7 @@ func (u Unit) Text() string {
 	if u.Node {
 		p("RestartPreventExitStatus=%d", api.ExitRefused) // the node was removed from its cluster
 		p("Delegate=yes")
+		b.WriteString(separateLimits)
 		p("KillMode=process")
 		p("TimeoutStopSec=150")
 	} else {
@@ -78,7 +83,7 @@ func quoted(args []string) []string {
 }
 
 // Install writes the unit below root ("" is the real one) and returns its path. A unit that is there already is not
-// touched unless it is the same. Where a package has the same unit, that one serves, and its later versions take effect.
+// touched unless this or an earlier version wrote it. Where a package has the same unit, that one serves, and its later versions take effect.
 // It also writes the rule for needrestart.
 func (u Unit) Install(root string) (string, error) {
 	if err := u.exemptFromNeedrestart(root); err != nil {
@@ -91,7 +96,8 @@ func (u Unit) Install(root string) (string, error) {
 		}
 	}
 	path := filepath.Join(root, unitDir, u.Name+".service")
-	if old, err := os.ReadFile(path); err == nil && string(old) != u.Text() {
+	earlier := strings.Replace(u.Text(), separateLimits, "", 1)
+	if old, err := os.ReadFile(path); err == nil && string(old) != u.Text() && string(old) != earlier {
 		return "", fmt.Errorf("%s already exists with different content: remove it, or omit --unit to keep it", path)
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {

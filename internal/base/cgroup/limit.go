@@ -16,21 +16,47 @@ func (g *Group) LimitMemory(limit int64) error {
 	if err := g.CanLimitMemory(); err != nil {
 		return err
 	}
-	// Pass the controller down from the parent of the root to the parent of g.
-	top := filepath.Dir(g.root.dir)
-	rel, err := filepath.Rel(top, filepath.Dir(g.run))
-	if err != nil {
-		return fmt.Errorf("cannot set the memory limit of %s: %w", g.run, err)
-	}
-	dir := top
-	for _, part := range append([]string{"."}, strings.Split(rel, "/")...) {
-		dir = filepath.Join(dir, part)
-		if err := os.WriteFile(filepath.Join(dir, "cgroup.subtree_control"), []byte("+memory"), 0); err != nil {
-			return fmt.Errorf("cannot enable the memory controller below %s: %w (this fails if the cgroup contains processes; set Delegate=yes and DelegateSubgroup=daemon in the unit)", dir, err)
-		}
+	if err := g.root.enable("memory", g.run); err != nil {
+		return err
 	}
 	if err := write(g.run, "memory.max", strconv.FormatInt(limit, 10)); err != nil {
 		return fmt.Errorf("cannot set the memory limit: %w", err)
+	}
+	return nil
+}
+
+// LimitTasks lets a service use three quarters of the task limit that it shares with hanode and the other services
+// (TasksMax in systemd), so that a leak leaves them the rest. It does nothing if there is no such limit.
+func (g *Group) LimitTasks() error {
+	if !slices.Contains(g.root.report.Controllers, "pids") {
+		return nil
+	}
+	top := filepath.Dir(g.root.dir)
+	text, _ := readShort(filepath.Join(top, "pids.max")) // the root cgroup has none
+	shared, err := strconv.Atoi(strings.TrimSpace(string(text)))
+	if err != nil {
+		return nil
+	}
+	// The kernel would accept this controller and make top a thread root, whose child cgroups cannot have processes.
+	if hasOwnProcesses(top) {
+		return fmt.Errorf("the daemon runs directly in the cgroup %s; separate limits require systemd 254 or later and DelegateSubgroup=daemon", top)
+	}
+	if err := g.root.enable("pids", g.Path()); err != nil {
+		return err
+	}
+	return write(g.Path(), "pids.max", strconv.Itoa(shared-shared/4))
+}
+
+// enable passes a controller down from the parent of the root to dir, which is the root or below it.
+func (r *Root) enable(controller, dir string) error {
+	parent := filepath.Dir(dir)
+	if len(dir) > len(r.dir) {
+		if err := r.enable(controller, parent); err != nil {
+			return err
+		}
+	}
+	if err := write(parent, "cgroup.subtree_control", "+"+controller); err != nil {
+		return fmt.Errorf("cannot enable the %s controller: %w (this fails if the cgroup contains processes; set Delegate=yes and DelegateSubgroup=daemon in the unit)", controller, err)
 	}
 	return nil
 }

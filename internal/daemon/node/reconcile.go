@@ -218,6 +218,9 @@ func (n *Node) startService(w wanted) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := g.LimitTasks(); err != nil {
+		n.log.Info("the service has no task limit of its own", "service", w.spec.Name, "why", err)
+	}
 	world := n.world()
 	world.IsServed = n.isServed
 	run, err := n.newRunner(service.Config{No: w.no, Spec: w.spec, PausedChecks: w.paused, Incarnation: n.dir.Inc, Group: g, World: world})

@@ -69,6 +69,9 @@ ExecStart=/bin/sh -ec 'cd /sys/fs/cgroup/system.slice/hanode.service; mkdir -p d
 	})
 	hasLimit := "grep -x 268435456 " + group + "/memory.max"
 	serves(hasLimit)
+	m.Run(t, `cd /sys/fs/cgroup/system.slice/hanode.service
+		test $(cat hanode-a/site/pids.max) -lt $(cat pids.max)
+		test $(cat /proc/$(pgrep -of 'volume-serve[r] site')/oom_score_adj) = -500`)
 
 	apply(strings.Replace(limited, "--cgroups=disabled", "--cgroups=split", 1))
 	split := hasLimit + "; grep memory " + group + "/cgroup.subtree_control; test $(ls -d " + group + "/libpod-payload-* | wc -l) = 1"
