@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ballast is a file that only takes room. When the disk is full it is given up, so that the log can go on while an
-// operator makes room; it is made again when there is plenty.
+// ballast is a file that is deleted when the space allocated to the log (reserve.go) is not enough, as on a
+// copy-on-write file system. Any writer can take the space that this frees. It is recreated when there is plenty.
 type ballast struct {
 	path string
 	size int64
@@ -44,7 +44,7 @@ func (b *ballast) fill(again bool) error {
 	}
 	if err := b.write(); err != nil {
 		os.Remove(b.path)
-		return fmt.Errorf("cannot create the disk space reserve %s (%d bytes): %w; without it, a full disk will stop this member", b.path, b.size, err)
+		return fmt.Errorf("cannot create the disk space reserve %s (%d bytes): %w; without it, a full disk can stop this member", b.path, b.size, err)
 	}
 	b.held = true
 	return nil

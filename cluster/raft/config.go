@@ -47,7 +47,7 @@ type Config struct {
 
 	StoreDeadline time.Duration // of one write; 500 ms
 	StoreGiveUp   time.Duration // a stall of this length raises AlarmHopeless; 10 s
-	Ballast       int64         // bytes kept free for ENOSPC; 64 MiB, less for a witness; negative: none
+	Ballast       int64         // size of the ballast, and bound of the log's headroom; 64 MiB, less for a witness; negative: neither
 
 	SnapshotEvery     time.Duration // how often the size of the log is looked at; 30 s
 	SnapshotThreshold uint64        // entries since the last snapshot that make a new one; 1024

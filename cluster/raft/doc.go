@@ -18,7 +18,7 @@
 //
 // A write or read that ends in an error is different: after a failed fsync nothing is known about the file. The store
 // then refuses everything, OnFatal is called, and Run returns the error. ENOSPC alone gets one second try, with the
-// ballast file given up first.
+// ballast file given up first. That is rare, because the log and the snapshots reuse blocks that are allocated ahead.
 //
 // What is on disk carries checksums (log entries, votes, terms, identity, snapshots); bbolt itself has them only for its
 // two meta pages. Open reads the whole file once and names the first damaged thing instead of running on it.

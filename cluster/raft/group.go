@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,8 +12,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	hraft "github.com/hashicorp/raft"
 )
 
 // Group is this member's part in the Raft group. Its methods may be called at any time by anybody; before Run has
@@ -20,7 +19,7 @@ import (
 type Group struct {
 	cfg     Config
 	store   *store
-	snaps   hraft.SnapshotStore
+	snaps   *snapStore
 	machine *machine
 	past    *past
 
@@ -56,14 +55,14 @@ func Open(cfg Config) (*Group, error) {
 		st.closeFile()
 		return nil, err
 	}
-	if err := st.ballast.fill(false); err != nil {
-		cfg.OnAlarm(Alarm{Kind: AlarmBallast, Text: err.Error()})
-	}
 	g := &Group{
 		cfg: cfg, store: st, snaps: snaps,
 		machine:  &machine{fsm: cfg.FSM, cluster: cfg.ClusterID},
 		leaderCh: make(chan State, 1),
 		past:     newPast(cfg.ServerID, cfg.Held),
+	}
+	if err := cmp.Or(g.reserve(), st.ballast.fill(false)); err != nil {
+		cfg.OnAlarm(Alarm{Kind: AlarmBallast, Text: err.Error()})
 	}
 	st.leading = func() bool { _, mine, _ := g.Leader(); return mine }
 	return g, nil
@@ -82,14 +81,6 @@ func openDir(cfg Config) (*store, error) {
 		cfg.OnAlarm(Alarm{Kind: AlarmDiskFull, Text: fmt.Sprintf("%s: %v; the disk space reserve has been released, so free up disk space soon", path, err)})
 	}
 	return newStore(path, cfg.StoreDeadline, cfg.Slow, newBallast(cfg.Dir, cfg.Ballast), onFull)
-}
-
-func openSnapshots(cfg Config) (hraft.SnapshotStore, error) {
-	snaps, err := hraft.NewFileSnapshotStoreWithLogger(cfg.Dir, 2, newHCLog(cfg.Log))
-	if err != nil {
-		return nil, fmt.Errorf("cannot open the snapshots in %s: %w", cfg.Dir, err)
-	}
-	return snaps, nil
 }
 
 // claim binds the store to a cluster and a ServerID, or refuses one that is bound to others.
@@ -122,10 +113,12 @@ func (s *store) closeFile() error { return s.bolt.Close() }
 // lead over before it leaves. When it returns, the file is closed and nothing runs any more, except, if the disk hangs,
 // the one write that hangs in it.
 func (g *Group) Run(ctx context.Context) error {
-	var wg sync.WaitGroup
+	var wg, writers sync.WaitGroup
 	workerDone := make(chan struct{})
 	g.store.running.Store(true)
-	go func() { defer close(workerDone); g.store.work() }()
+	writers.Go(g.store.work)
+	writers.Go(g.keepReserves)
+	go func() { defer close(workerDone); writers.Wait() }()
 	streamErr := make(chan error, 1)
 	wg.Add(1)
 	go func() { defer wg.Done(); g.pump(ctx, streamErr) }()
@@ -179,8 +172,6 @@ func (g *Group) pump(ctx context.Context, failed chan<- error) {
 // one cut off and, unless the disk hangs, ended.
 func (g *Group) supervise(ctx context.Context, streamErr <-chan error) error {
 	defer func() { g.cut(); g.last.wait(2 * g.cfg.StoreDeadline) }()
-	refill := time.NewTicker(30 * time.Second)
-	defer refill.Stop()
 	for {
 		if err := g.start(); err != nil && !errors.Is(err, ErrStalled) {
 			if f := g.store.failure(); f != nil {
@@ -207,8 +198,6 @@ func (g *Group) supervise(ctx context.Context, streamErr <-chan error) error {
 				g.last.gate.finishAnswers(lastAnswer) // only that answer tells the caller why this member is gone
 				g.cfg.OnFatal(err)
 				return err
-			case <-refill.C:
-				g.store.ballast.fill(true)
 			case late = <-g.store.stallCh:
 			}
 		}

@@ -135,6 +135,9 @@ func (s *store) carryOut(fn func() error) error {
 		err = fn()
 	}
 	s.times.add(time.Since(start))
+	if isFull(err) {
+		return s.fatal(fmt.Errorf("cannot write to %s: %w; its reserved space is used up, so free up space on its file system", s.path, err))
+	}
 	if err != nil {
 		return s.fatal(fmt.Errorf("cannot write to %s: %w; the file may be corrupt, so check the disk before you restart the daemon", s.path, err))
 	}

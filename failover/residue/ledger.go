@@ -7,6 +7,7 @@
 package residue
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -25,6 +26,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/supervise/ocf"
 	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/internal/base/smallfile"
 )
 
 // record is the content of a service's file.
@@ -117,7 +119,7 @@ func Open(cfg Config) (*Ledger, error) {
 // an earlier tenure are gone. It may be repeated within a tenure while the service's processes are stopped. Release must follow even an error.
 func (l *Ledger) Acquire(ctx context.Context, sv *cluster.ServiceSpec, group *cgroup.Group) error {
 	if !l.used(sv.Name) {
-		if len(sv.Disks)+len(sv.PersistentProcesses()) == 0 {
+		if !needsRecord(sv) {
 			return nil
 		}
 		if err := l.WaitClean(ctx, sv); err != nil {
@@ -434,7 +436,7 @@ func (l *Ledger) remove(service string) error {
 		return err
 	}
 	// If a power loss undoes this, the cleanup is repeated.
-	if err := os.Remove(fileOf(l.cfg.StateDir, service)); !errors.Is(err, fs.ErrNotExist) {
+	if err := smallfile.Remove(fileOf(l.cfg.StateDir, service)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
@@ -453,16 +455,28 @@ func (l *Ledger) write(service string, r record) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	if err := errors.Join(os.WriteFile(file+".new", text, 0o600), syncPath(file+".new")); err != nil {
-		return err
+	if old, err := os.ReadFile(file); err != nil || !bytes.Equal(old, text) { // on a full disk, the first write takes the spare
+		if err := smallfile.Update(file, text); err != nil {
+			return err
+		}
 	}
-	return errors.Join(os.Rename(file+".new", file), syncPath(dir), syncPath(l.cfg.StateDir))
+	return errors.Join(smallfile.SyncDir(dir), smallfile.SyncDir(l.cfg.StateDir))
 }
 
-func syncPath(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
+func needsRecord(sv *cluster.ServiceSpec) bool {
+	return len(sv.Disks)+len(sv.PersistentProcesses()) > 0
+}
+
+// recordReserve is the size of the largest record that can be written on a full file system.
+const recordReserve = 32 << 10
+
+// Reserve allocates space for the record of a service, so that this node can take it over on a full file system.
+func Reserve(stateDir string, sv *cluster.ServiceSpec) error {
+	if !needsRecord(sv) {
+		return nil
+	}
+	if err := os.MkdirAll(directory(stateDir), 0o700); err != nil {
 		return err
 	}
-	return errors.Join(f.Sync(), f.Close())
+	return smallfile.Reserve(fileOf(stateDir, sv.Name), recordReserve)
 }

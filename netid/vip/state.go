@@ -39,7 +39,7 @@ func writeList(dir string, addrs []netip.Addr) error {
 	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, content) {
 		return nil
 	}
-	if err := smallfile.Replace(path, content, 0o600); err != nil {
+	if err := smallfile.Update(path, content); err != nil {
 		return fmt.Errorf("cannot write the VIP list: %w", err)
 	}
 	return nil

@@ -66,7 +66,7 @@ func seatDir(dataDir, id string) string  { return filepath.Join(dataDir, "arbite
 func seatPath(dataDir, id string) string { return filepath.Join(seatDir(dataDir, id), "seat.json") }
 
 func (f *seatFile) save(dataDir string) error {
-	if err := smallfile.Replace(seatPath(dataDir, f.ID), encodeChecked(f), 0o600); err != nil {
+	if err := smallfile.Update(seatPath(dataDir, f.ID), encodeChecked(f)); err != nil {
 		return fmt.Errorf("cannot store the arbiter's votes: %w; the arbiter will respond again when its disk is writable", err)
 	}
 	return nil

@@ -171,7 +171,7 @@ func Write(file string, k Kept) error {
 	if err != nil {
 		return err
 	}
-	return smallfile.Replace(file, b, 0o600)
+	return smallfile.Update(file, b)
 }
 
 // MemoryPlaces are where a file system in memory is looked for, in this order: the first one is the larger by default.

@@ -14,6 +14,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/boottime"
 	"github.com/hanode/hanode/internal/base/pki"
+	"github.com/hanode/hanode/internal/base/smallfile"
 	"github.com/hanode/hanode/internal/daemon/membership"
 )
 
@@ -85,7 +86,7 @@ func CreateDir(path string, ident Identity, id *pki.Identity, ca *pki.Authority,
 	if err := id.Save(path); err != nil {
 		return err
 	}
-	if err := writeJSON(filepath.Join(path, "peers.json"), peers); err != nil {
+	if err := (&Dir{Path: path}).SavePeers(peers); err != nil {
 		return err
 	}
 	if err := writeIncarnation(path, 0); err != nil {
@@ -239,7 +240,7 @@ func (d *Dir) nextIncarnation() error {
 
 func writeIncarnation(dir string, n uint64) error {
 	text := strconv.FormatUint(n, 10)
-	if err := pki.WriteSecret(filepath.Join(dir, "incarnation"), []byte(text+" "+checkDigits(text)+"\n")); err != nil {
+	if err := smallfile.Update(filepath.Join(dir, "incarnation"), []byte(text+" "+checkDigits(text)+"\n")); err != nil {
 		return fmt.Errorf("cannot write the incarnation file: %w", err)
 	}
 	return nil
@@ -358,7 +359,11 @@ func (d *Dir) SaveAddrs(at membership.Location) error {
 
 // SavePeers remembers the members for the next start.
 func (d *Dir) SavePeers(peers []Peer) error {
-	return writeJSON(filepath.Join(d.Path, "peers.json"), peers)
+	b, _ := json.MarshalIndent(peers, "", "  ") // plain types always encode
+	if err := smallfile.Update(filepath.Join(d.Path, "peers.json"), append(b, '\n')); err != nil {
+		return fmt.Errorf("cannot write the member list: %w", err)
+	}
+	return nil
 }
 
 func writeJSON(path string, v any) error {

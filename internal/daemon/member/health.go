@@ -283,12 +283,13 @@ func load() float64 {
 	return l / float64(runtime.NumCPU())
 }
 
+// freeDisk reports a full file system as 1 byte, because all versions read 0 as unknown and raise no alarm for it.
 func freeDisk(dir string) (bytes uint64, percent uint8) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); err != nil || st.Blocks == 0 {
 		return 0, 0
 	}
-	return st.Bavail * uint64(st.Bsize), uint8(st.Bavail * 100 / st.Blocks)
+	return max(1, st.Bavail*uint64(st.Bsize)), uint8(st.Bavail * 100 / st.Blocks)
 }
 
 // Health is what is known of the health of every member, this one first.

@@ -159,7 +159,7 @@ func TestHostThatCannotBeCleanedKeepsTheDaemonFromStarting(t *testing.T) {
 	for call, want := range map[string]string{
 		"^open .*/cgroup.events": "cannot stop the processes left by the previous run",
 		"mountinfo":              "mountinfo",
-		"^write .*/cgroup$":      "cannot save the cgroup path",
+		`^write .*/\.cgroup`:     "cannot save the cgroup path",
 		"^open .*/residue":       "cannot read the list of shared resources",
 		"^socketpair":            "cannot start the guard",
 	} {

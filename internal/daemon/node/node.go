@@ -28,6 +28,7 @@ import (
 	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/base/rt"
+	"github.com/hanode/hanode/internal/base/smallfile"
 	"github.com/hanode/hanode/internal/daemon/data"
 	"github.com/hanode/hanode/internal/daemon/guard"
 	"github.com/hanode/hanode/internal/daemon/member"
@@ -243,7 +244,7 @@ func (n *Node) clean(ctx context.Context) error {
 	if err := data.CleanMounts(n.dir.Path, n.log); err != nil {
 		return err
 	}
-	if err := os.WriteFile(file, []byte(n.root.Path()), 0o600); err != nil {
+	if err := smallfile.Update(file, []byte(n.root.Path())); err != nil {
 		return fmt.Errorf("cannot save the cgroup path: %w", err)
 	}
 	return n.vips.Clean(ctx)

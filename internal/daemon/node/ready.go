@@ -49,6 +49,9 @@ func (n *Node) lookAt(s *hosted) {
 	if why, _ := n.cgroupFault.Load().(string); why != "" && s.cold() {
 		found = append(found, why)
 	}
+	if err := residue.Reserve(n.dir.Path, &sv); err != nil {
+		n.log.Debug("cannot reserve disk space for the list of shared resources", "service", s.Name, "err", err)
+	}
 	if len(sv.FileSystems()) > 0 && !s.IsActive() && !n.ledger.Has(s.Name) {
 		if err := residue.FindHiddenMountsHere(&sv); err != nil && !n.ledger.Has(s.Name) {
 			found = append(found, err.Error())

@@ -95,7 +95,7 @@ func write(file string, v any) error {
 	if err != nil {
 		return err
 	}
-	return smallfile.Replace(file, b, 0o600)
+	return smallfile.Update(file, b)
 }
 
 func read(file string, into any) error {

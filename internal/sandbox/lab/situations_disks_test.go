@@ -86,8 +86,7 @@ func (p *play) shell(host, format string, args ...any) (string, error) {
 	return string(res.Stdout), err
 }
 
-// full gives the Raft log of the standby a small file system of its own and fills it: first the ballast is given up and nothing else happens; then the
-// member stops, and the service does not care; with room again it comes back.
+// full gives the Raft log of the standby a small file system of its own and fills it. The standby keeps committing, and its daemon can restart.
 func full(p *play) {
 	raft := filepath.Join(p.dataDir(p.standby), "raft")
 	aside := filepath.Join(p.host(p.standby).Dir(), "raft-aside")
@@ -96,27 +95,17 @@ func full(p *play) {
 	p.must(p.startDaemon(p.ctx, p.standby))
 	p.must(p.waitProtected(p.ctx, protectedWithin))
 
-	p.sh(p.standby, "dd if=/dev/zero of=%s/fill1 bs=64k 2>/dev/null || true", raft)
-	p.until("the alarm store-disk-full", 30*time.Second, func() bool {
-		p.orders(p.active)
-		return p.ask(p.standby).alarm("store-disk-full") != ""
-	})
-	p.must(p.waitProtected(p.ctx, protectedWithin))
-	p.stillThere(p.begin)
-
-	p.sh(p.standby, "dd if=/dev/zero of=%s/fill2 bs=64k 2>/dev/null || true", raft)
-	p.until(p.standby+" has stopped", 30*time.Second, func() bool {
-		p.orders(p.active)
-		return p.host(p.standby).Signal(p.ctx, p.daemons[p.standby], 0) != nil
-	})
-	p.check(strings.Contains(p.said(p.standby), "no space left"), "%s does not say why it has stopped", p.standby)
-	p.says(p.active, "no-standby", 30*time.Second)
-	p.stillThere(p.begin)
-
-	p.sh(p.standby, "rm %s/fill1 %[1]s/fill2", raft)
+	p.sh(p.standby, "rm %s/ballast; dd if=/dev/zero of=%[1]s/fill bs=64k 2>/dev/null || true", raft)
+	for range 10 {
+		p.orders(p.standby)
+	}
+	p.killDaemon(p.standby)
 	p.must(p.startDaemon(p.ctx, p.standby))
 	p.must(p.waitProtected(p.ctx, protectedWithin))
+	p.orders(p.standby)
 	p.stillThere(p.begin)
+
+	p.sh(p.standby, "rm %s/fill", raft)
 	p.killDaemon(p.standby)
 	p.sh(p.standby, "rm -f %[1]s/ballast; cp -a %[1]s %[2]s; umount -l %[1]s; rm -r %[1]s; mv %[2]s %[1]s", raft, aside)
 	p.must(p.startDaemon(p.ctx, p.standby))
