@@ -13,6 +13,7 @@ import (
 	"github.com/hanode/hanode/internal/admin/cli"
 	"github.com/hanode/hanode/internal/admin/import/cib"
 	"github.com/hanode/hanode/internal/admin/import/convert"
+	"github.com/hanode/hanode/internal/admin/import/corosync"
 	"github.com/hanode/hanode/internal/admin/import/drbd"
 	"github.com/hanode/hanode/internal/admin/import/keepalived"
 	"github.com/hanode/hanode/internal/admin/import/pacemaker"
@@ -23,19 +24,22 @@ import (
 func importPacemakerCmd(e *env) *cobra.Command {
 	var o importOptions
 	cmd := &cobra.Command{
-		Use:   "pacemaker CIB [DRBD-FILE...]",
+		Use:   "pacemaker CIB [COROSYNC-CONF] [DRBD-FILE...]",
 		Short: "Convert or diagnose a Pacemaker and DRBD configuration",
 		Long: `Prints a spec for the resources of a Pacemaker cluster, and reports whether each setting was
 converted, converted with changes, not needed or not converted. CIB is the output of "pcs cluster
 cib" or "cibadmin --query", or - for stdin. Add drbd.conf or DRBD's resource files if the cluster
 uses DRBD. The command changes nothing and does not need the daemon.
 
+The spec's lease makes hanode wait for an unreachable node at least as long as Corosync does. Add
+corosync.conf, or the import assumes Corosync's default timeouts.
+
 A service that cannot run as it does under Pacemaker is written as a comment. Passwords are never
 printed. The report ends with the commands for copying the data of DRBD devices into volumes.
 
 With --diagnose, the command only reports problems in the existing setup. The exit status is 1 if a
 setting was not converted or if --diagnose found a problem.`,
-		Example: "  pcs cluster cib | hanode import pacemaker - /etc/drbd.conf > ha.hcl\n  hanode import pacemaker --diagnose cib.xml r0.res\n  hanode import pacemaker --nodes a=db1.example.org,b=db2.example.org cib.xml",
+		Example: "  pcs cluster cib | hanode import pacemaker - /etc/corosync/corosync.conf /etc/drbd.conf > ha.hcl\n  hanode import pacemaker --diagnose cib.xml r0.res\n  hanode import pacemaker --nodes a=db1.example.org,b=db2.example.org cib.xml",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return errors.New("expected a CIB, as written by pcs cluster cib")
@@ -90,7 +94,7 @@ func runImportPacemaker(ctx context.Context, e *env, files []string, o importOpt
 	})
 }
 
-// readPacemakerFiles reads one CIB and any number of DRBD files, in any order.
+// readPacemakerFiles reads one CIB, at most one corosync.conf and any number of DRBD files, in any order.
 func (e *env) readPacemakerFiles(files []string, in *pacemaker.Input) error {
 	texts := map[string][]byte{}
 	for _, file := range files {
@@ -114,13 +118,29 @@ func (e *env) readPacemakerFiles(files []string, in *pacemaker.Input) error {
 	}
 	r := drbdReader{seen: map[string]bool{}}
 	for _, file := range files {
-		if file != in.File {
-			if err := r.read(filepath.Dir(file), file, texts[file]); err != nil {
-				return err
-			}
+		var err error
+		switch text := texts[file]; {
+		case file == in.File:
+		case corosync.IsConfig(string(text)) || filepath.Base(file) == "corosync.conf":
+			err = readCorosync(convert.Printable(file), string(text), in)
+		default:
+			err = r.read(filepath.Dir(file), file, text)
+		}
+		if err != nil {
+			return err
 		}
 	}
 	in.DRBD = r.statements
+	return nil
+}
+
+func readCorosync(file, text string, in *pacemaker.Input) (err error) {
+	if in.Corosync.File != "" {
+		return api.Errorf(api.CodeUsage, "%s and %s both configure Corosync: specify one corosync.conf, which is the same on all nodes", in.Corosync.File, file)
+	}
+	if in.Corosync, err = corosync.Read(file, text); err != nil {
+		return &api.Error{Code: api.CodeInvalid, What: "cannot read " + file + " as a Corosync configuration", Why: err.Error(), Do: "copy /etc/corosync/corosync.conf from a running node"}
+	}
 	return nil
 }
 

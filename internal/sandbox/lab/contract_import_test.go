@@ -2,11 +2,17 @@ package lab
 
 import (
 	"os"
+	"regexp"
 	"strings"
 	"time"
 
 	"github.com/hanode/hanode/internal/test/tier"
 )
+
+// withoutClusterBlock lets a test add imported services to a spec that has its own timing.
+func withoutClusterBlock(imported string) string {
+	return regexp.MustCompile(`(?m)^cluster \{[^}]*\}`).ReplaceAllString(imported, "")
+}
 
 // playImport serves what a pair of keepalived has served: an address without the length of its network, a check, and a program that is told.
 func playImport(p *play) {
@@ -31,7 +37,7 @@ vrrp_instance OLD {
 `), 0o644))
 	}
 	old := p.prints(nodeA, []string{`service "old"`}, "import", "keepalived", p.file(nodeA+".conf"), p.file(nodeB+".conf"))
-	p.applyWith("service \""+serviceName+"\" {", old+"\nservice \""+serviceName+"\" {")
+	p.applyWith("service \""+serviceName+"\" {", withoutClusterBlock(old)+"\nservice \""+serviceName+"\" {")
 	p.serviceIs(nodeA, "old", "active", nodeA, 20*time.Second)
 	answers := func() bool {
 		out, _ := p.shell(client, "timeout 1 bash -c '</dev/tcp/%s/9' 2>&1", address)

@@ -336,7 +336,7 @@ func (g gatewayLab) importsKeepalived() {
 }
 `)
 	g.applies("", "--remove gateway")
-	g.applies(g.must(nodeA, "hanode import keepalived --nodes a,b keepalived.conf 2>report || { cat report; exit 1; }"))
+	g.applies(withoutClusterBlock(g.must(nodeA, "hanode import keepalived --nodes a,b keepalived.conf 2>report || { cat report; exit 1; }")))
 	active, _ := g.protectedOn("imported")
 	g.sees(active, countRouting, "entries=4.", identityWait)
 	g.forwards()

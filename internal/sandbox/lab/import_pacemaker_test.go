@@ -54,7 +54,7 @@ func playImportPacemaker(p *play) {
 			p.sh(nodeA, "%s", here.Replace(command))
 		}
 	}
-	p.applyWith("service \""+serviceName+"\" {", imported.Text+"\nservice \""+serviceName+"\" {")
+	p.applyWith("service \""+serviceName+"\" {", withoutClusterBlock(imported.Text)+"\nservice \""+serviceName+"\" {")
 	p.prints(nodeA, nil, "wait", "old", "--for", "protected", "--timeout", "60s")
 	p.sh(nodeA, "test -e /srv/app.state; echo from a >>/srv/old/page")
 

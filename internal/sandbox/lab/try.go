@@ -486,7 +486,7 @@ func (t *tryout) hostOf(name string) string {
 
 // measure waits until a service is active elsewhere and answers again.
 func (t *tryout) measure(ctx context.Context, m TrialMove, from cluster.Instant) {
-	for end := time.Now().Add(60 * time.Second); ; {
+	for end := time.Now().Add(time.Minute + t.spec.Lease); ; {
 		st, err := t.status(ctx, t.alive())
 		sv := st.service(m.Service)
 		if err == nil && sv.Active != "" && sv.Active != m.From && sv.State == "active" {
@@ -501,7 +501,7 @@ func (t *tryout) measure(ctx context.Context, m TrialMove, from cluster.Instant)
 		}
 		if time.Now().After(end) || sleep(ctx, 50*time.Millisecond) != nil {
 			t.report.Moves = append(t.report.Moves, m)
-			t.problem("%s did not fail over within one minute (state %s): %s", m.Service, sv.State, cmp.Or(sv.Note, sv.IfFails))
+			t.problem("%s did not fail over within one minute after its lease expired (state %s): %s", m.Service, sv.State, cmp.Or(sv.Note, sv.IfFails))
 			return
 		}
 	}

@@ -155,7 +155,7 @@ func TestAPersonsOwnSpecFailsOverInNamespaces(t *testing.T) {
 	for i, shape := range played {
 		b, err := os.ReadFile(filepath.Join("../../admin/import/convert/testdata", shape, "want.hcl"))
 		must(t, err)
-		s := nodesRE.ReplaceAllStringFunc(string(b), func(l string) string {
+		s := nodesRE.ReplaceAllStringFunc(withoutClusterBlock(string(b)), func(l string) string {
 			if shape == "two-crossed-addresses" && strings.Contains(l, `["right"`) {
 				return `nodes = ["lb-north-2", "lb-north-1"]`
 			}

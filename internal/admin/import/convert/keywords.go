@@ -27,6 +27,7 @@ func table(in string, fates ...fate) *keywords {
 }
 
 const (
+	oneLease  = "the lease in the cluster block applies to all services, and follows the slowest instance"
 	noVRRP    = "hanode does not use VRRP: its members authenticate each other with certificates"
 	announce  = "hanode announces an address when it moves, and again when another host claims it"
 	noRefresh = "hanode does not repeat announcements periodically, so a switch or router that missed them learns the address from its next ARP request"
@@ -51,9 +52,10 @@ var globalWords = table("in global_defs",
 	fate{"startup_script shutdown_script", Missing, "the script is not run. Write a systemd unit for it, or a hook (at = \"before-start\" or \"after-stop\")"},
 	fate{"notify_fifo notify_fifo_script vrrp_notify_fifo vrrp_notify_fifo_script", Missing, "hanode does not write to this FIFO, so its reader sees no state changes. Use hooks, or hanode events --follow --json"},
 	fate{"net_namespace net_namespace_ipvs", Missing, namespace},
+	fate{"vrrp_down_timer_adverts", Otherwise, oneLease},
 	fate{"vrrp_strict", Otherwise, strict},
 	fate{"enable_snmp_vrrp enable_snmp_keepalived enable_snmp_rfc enable_snmp_rfcv2 enable_snmp_rfcv3 enable_traps enable_dbus", Missing, noSNMP},
-	fate{"vrrp_mcast_group4 vrrp_mcast_group6 vrrp_version vrrp_check_unicast_src vrrp_skip_check_adv_addr vrrp_lower_prio_no_advert vrrp_higher_prio_send_advert vrrp_down_timer_adverts " +
+	fate{"vrrp_mcast_group4 vrrp_mcast_group6 vrrp_version vrrp_check_unicast_src vrrp_skip_check_adv_addr vrrp_lower_prio_no_advert vrrp_higher_prio_send_advert " +
 		"v3_checksum_as_v2 vrrp_owner_ignore_adverts", NotNeeded, noVRRP},
 	fate{"vrrp_garp_master_delay vrrp_garp_master_repeat vrrp_garp_lower_prio_delay vrrp_garp_lower_prio_repeat vrrp_garp_master_refresh_repeat vrrp_garp_interval vrrp_gna_interval vrrp_min_garp", NotNeeded, announce},
 	fate{"vrrp_garp_master_refresh vrrp_garp_extra_if vrrp_vmac_garp_intvl", Otherwise, noRefresh},
@@ -77,7 +79,7 @@ var instanceWords = table("in vrrp_instance",
 	fate{words: watching + " state priority interface virtual_router_id virtual_ipaddress virtual_ipaddress_excluded virtual_routes virtual_rules nopreempt preempt preempt_delay use_vmac use_vmac_addr"},
 	fate{"authentication auth_hmac unicast_src_ip unicast_peer mcast_src_ip mcast_dst_ip version native_ipv6 check_unicast_src unicast_fault_no_peer unicast_ttl old_unicast_checksum " +
 		"track_src_ip skip_check_adv_addr lower_prio_no_advert higher_prio_send_advert v3_checksum_as_v2 owner_ignore_adverts timer_expired_backup thread_timer_expired vmac_xmit_base", NotNeeded, noVRRP},
-	fate{"advert_int down_timer_adverts", Otherwise, "the cluster's profile determines how quickly a failed node is detected. The default is the fastest profile that all members can sustain"},
+	fate{"advert_int down_timer_adverts", Otherwise, oneLease},
 	fate{"garp_master_delay garp_master_repeat garp_lower_prio_delay garp_lower_prio_repeat garp_master_refresh_repeat", NotNeeded, announce},
 	fate{"garp_master_refresh garp_extra_if vmac_garp_intvl", Otherwise, noRefresh},
 	fate{"promote_secondaries debug notify_priority_changes kernel_rx_buf_size linkbeat_use_polling", NotNeeded, itsOwn},

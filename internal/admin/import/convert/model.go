@@ -24,6 +24,7 @@ type node struct {
 	known         bool
 	strict        *statement
 	third         bool         // vrrp_version 3
+	adverts       int          // vrrp_down_timer_adverts
 	users         []*statement // script_user; the last one is in force
 	secure        *statement   // enable_script_security
 	supplementary bool         // set_supplementary_groups
@@ -66,6 +67,7 @@ type instance struct {
 	id        int
 	dev       string
 	interval  float64 // advert_int
+	adverts   int     // down_timer_adverts
 	secret    string  // authentication
 	source    string  // unicast_src_ip
 	peers     []string
@@ -154,7 +156,7 @@ func models(in []Node, m Machine) (out []*node) {
 }
 
 func model(in Node, ins *inspector) *node {
-	n := &node{inspector: ins, name: in.Name, known: in.File != nil, tracked: map[string]*tracked{}, byName: map[string]*instance{}, unnumbered: map[bool]int{}}
+	n := &node{inspector: ins, name: in.Name, known: in.File != nil, adverts: 3, tracked: map[string]*tracked{}, byName: map[string]*instance{}, unnumbered: map[bool]int{}}
 	if in.File == nil {
 		return n
 	}
@@ -205,6 +207,8 @@ func (n *node) global(g *statement) {
 			n.strict = s
 		case "vrrp_version":
 			n.third = s.Arg(1) == "3"
+		case "vrrp_down_timer_adverts":
+			n.adverts = number(s.Arg(1), n.adverts)
 		case "script_user":
 			n.users = append(n.users, s)
 		case "enable_script_security":
@@ -333,7 +337,7 @@ func (n *node) instance(b *statement) {
 		n.tell(b.At, Missing, b.String(), tooMany)
 		return
 	}
-	i := &instance{watched: watched{at: b.At, name: b.Arg(1)}, lines: map[string]*statement{}, priority: 100, interval: 1, strict: n.strict, third: n.third}
+	i := &instance{watched: watched{at: b.At, name: b.Arg(1)}, lines: map[string]*statement{}, priority: 100, interval: 1, adverts: n.adverts, strict: n.strict, third: n.third}
 	for _, s := range b.Block {
 		if !n.keyword(instanceWords, s) {
 			continue
@@ -354,6 +358,8 @@ func (n *node) instance(b *statement) {
 			i.dev = s.Arg(1)
 		case "advert_int":
 			i.interval = seconds(s).Seconds()
+		case "down_timer_adverts":
+			i.adverts = number(s.Arg(1), i.adverts)
 		case "authentication":
 			n.authentication(i, s)
 		case "unicast_src_ip", "mcast_src_ip":

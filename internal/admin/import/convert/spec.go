@@ -134,6 +134,7 @@ func Keepalived(in []Node, m Machine) *Result {
 	for _, n := range w.nodes {
 		w.told = append(w.told, n.told...)
 	}
+	w.timing()
 	for _, u := range units(w.nodes) {
 		if len(w.services) >= cluster.MaxServices-1 || w.text.Len() >= maxSpec {
 			for _, i := range u.all() {

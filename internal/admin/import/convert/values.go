@@ -22,7 +22,8 @@ const anyNumber = 1<<31 - 1
 var spans = map[string]span{
 	"priority": {1, 255, false}, "virtual_router_id": {1, 255, false}, "advert_int": {0.01, 255, true}, "preempt_delay": {0, 1000, true},
 	"version": {2, 3, false}, "vrrp_version": {2, 3, false}, "debug": {0, 4, false}, "unicast_ttl": {0, 255, false}, "down_timer_adverts": {1, 100, false},
-	"garp_master_delay": {0, 4294, false}, "garp_master_repeat": {1, anyNumber, false}, "garp_master_refresh": {0, anyNumber, false}, "smtp_connect_timeout": {0, 4294, false},
+	"vrrp_down_timer_adverts": {1, 100, false},
+	"garp_master_delay":       {0, 4294, false}, "garp_master_repeat": {1, anyNumber, false}, "garp_master_refresh": {0, anyNumber, false}, "smtp_connect_timeout": {0, 4294, false},
 	"interval": {0.001, 4294, true}, "timeout": {0.001, 4294, true}, "rise": {1, anyNumber, false}, "fall": {1, anyNumber, false}, "weight": {-254, 254, false},
 	"quorum": {1, 65535, false}, "quorum_max": {0, 65535, false}, "delay": {0.000001, 3600, true}, "terminate_delay": {0.000001, 3600, true}, "fork_delay": {0.000001, 3600, true},
 }

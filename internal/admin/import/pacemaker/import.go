@@ -1,4 +1,4 @@
-// Package pacemaker converts a CIB and DRBD's configuration to a spec, and reports problems in the existing setup.
+// Package pacemaker converts a CIB and the configuration of Corosync and DRBD to a spec, and reports problems in the existing setup.
 //
 // Every element and attribute is either converted or reported. The converter marks what it has handled, and a final pass reports the rest, so
 // an unknown setting cannot be lost. A service that would run without something that it needs is written as a comment. Passwords reach
@@ -15,6 +15,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/admin/import/cib"
 	"github.com/hanode/hanode/internal/admin/import/convert"
+	"github.com/hanode/hanode/internal/admin/import/corosync"
 	"github.com/hanode/hanode/internal/admin/import/drbd"
 )
 
@@ -23,10 +24,11 @@ const MaxResources = 2000
 
 // Input is an existing setup.
 type Input struct {
-	File  string
-	CIB   *cib.Element
-	DRBD  []*drbd.Statement // the top level of all files, with includes replaced by their content
-	Names map[string]string // member names by Pacemaker node name, where they differ from the default
+	File     string
+	CIB      *cib.Element
+	DRBD     []*drbd.Statement // the top level of all files, with includes replaced by their content
+	Corosync corosync.Config
+	Names    map[string]string // member names by Pacemaker node name, where they differ from the default
 
 	// MaySwitchOn returns nil if the metadata of a fence agent permits action = "reboot". Without it, no agent does.
 	MaySwitchOn func(agent string) error
@@ -112,7 +114,7 @@ func Import(in Input) (*Result, error) {
 	if c.work > maxWork {
 		return nil, errTooComplex
 	}
-	text, err := c.writeSpec()
+	text, err := c.writeSpec(c.timing(in.Corosync))
 	if err != nil {
 		return nil, err
 	}

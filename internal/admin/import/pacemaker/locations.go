@@ -56,7 +56,8 @@ func (c *converter) locations() {
 	for _, r := range c.primitives {
 		f := missing("no ping check replaces it, because it has several hosts or no rule bans a node without connectivity. Add a check with ping")
 		if r.checked {
-			f = fate{convert.Otherwise, "a ping check in each service whose rule uses it, with hanode's own interval and timeout"}
+			f = fate{convert.Otherwise, "a ping check in each service whose rule uses it. It has for = " + convert.Duration(c.pingDelay(r)) +
+				", which covers the monitor interval, attempts, timeout and dampen"}
 		}
 		if r.kind == kindPing {
 			c.tellAll(r.outermost().element, f.kind, f.how)
@@ -209,8 +210,8 @@ func (c *converter) pingCheck(rule *element, services []*service) bool {
 		return false
 	}
 	for _, s := range services {
-		if !slices.Contains(s.pings, hosts[0]) {
-			s.pings = append(s.pings, hosts[0])
+		if !slices.Contains(s.pings, ping) {
+			s.pings = append(s.pings, ping)
 		}
 	}
 	ping.checked = true

@@ -27,7 +27,7 @@ type service struct {
 	requires       []*service
 	apart          []*service
 	needs          []dependency
-	pings          []string
+	pings          []*resource
 	needsFence     *resource
 	processes      map[*resource]bool
 	onFail         string // the strictest on-fail of a monitor: "", "failover" or "stop"
@@ -99,8 +99,9 @@ func (c *converter) convert(s *service) {
 			}
 		}
 	}
-	for _, host := range s.pings {
-		fmt.Fprintf(&s.body, "\ncheck %q {\nping = %s\nfrom = [\"active\", \"standby\"]\non_failure {\nrestarts = 0\n}\n}\n", s.label("check", "ping"), convert.Quote(host))
+	for _, r := range s.pings {
+		fmt.Fprintf(&s.body, "\ncheck %q {\nping = %s\nfor = %s\nfrom = [\"active\", \"standby\"]\non_failure {\nrestarts = 0\n}\n}\n", s.label("check", "ping"),
+			convert.Quote(strings.TrimSpace(r.params.value("host_list"))), convert.Duration(c.pingDelay(r)))
 	}
 	if s.members[0].everywhere() {
 		s.keys.WriteString("run = \"everywhere\"\n")
@@ -292,7 +293,7 @@ func (c *converter) onFailure(s *service) {
 }
 
 // writeSpec assembles the spec. A service that the parser rejects, or that needs a service that is a comment, becomes a comment itself.
-func (c *converter) writeSpec() (string, error) {
+func (c *converter) writeSpec(clusterBlock string) (string, error) {
 	for {
 		for changed := true; changed; {
 			changed = false
@@ -305,7 +306,7 @@ func (c *converter) writeSpec() (string, error) {
 				}
 			}
 		}
-		text := strings.Join(c.fenceBlocks, "\n")
+		text := strings.Join(append([]string{clusterBlock}, c.fenceBlocks...), "\n")
 		owners := make([]*service, strings.Count(text, "\n")+1) // by line number
 		for _, s := range c.services {
 			part := s.text()
@@ -314,7 +315,7 @@ func (c *converter) writeSpec() (string, error) {
 		_, problems := spec.Parse("", []byte(text))
 		if len(problems) == 0 {
 			c.reportBlocked()
-			return strings.TrimLeft(string(spec.Format([]byte(text))), "\n"), nil
+			return string(spec.Format([]byte(text))), nil
 		}
 		progress := false
 		for _, p := range problems {

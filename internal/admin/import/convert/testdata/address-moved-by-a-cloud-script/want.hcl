@@ -1,3 +1,9 @@
+# keepalived takes over at most 4s after the last advertisement.
+cluster {
+  profile = "normal"
+  lease   = "4s"
+}
+
 # vrrp_instance pbx, pbx1.conf:6
 service "pbx" {
   nodes    = ["pbx1", "pbx2"]

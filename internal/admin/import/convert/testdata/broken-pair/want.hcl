@@ -1,3 +1,9 @@
+# keepalived takes over at most 8s after the last advertisement.
+cluster {
+  profile = "normal"
+  lease   = "8s"
+}
+
 # vrrp_instance VI_1, p.conf:8
 service "vi-1" {
   nodes = ["p", "q"]

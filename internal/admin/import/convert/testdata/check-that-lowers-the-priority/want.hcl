@@ -1,3 +1,9 @@
+# keepalived takes over at most 4s after the last advertisement.
+cluster {
+  profile = "normal"
+  lease   = "4s"
+}
+
 # vrrp_instance VI_1, web1.conf:8
 service "vi-1" {
   nodes          = ["web1", "web2"]

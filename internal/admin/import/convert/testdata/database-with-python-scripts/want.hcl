@@ -1,3 +1,9 @@
+# keepalived takes over at most 4s after the last advertisement.
+cluster {
+  profile = "normal"
+  lease   = "4s"
+}
+
 # vrrp_instance DB, db1.conf:9
 service "db" {
   nodes = ["db1", "db2"]

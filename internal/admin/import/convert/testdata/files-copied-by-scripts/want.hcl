@@ -1,3 +1,9 @@
+# keepalived takes over at most 4s after the last advertisement.
+cluster {
+  profile = "normal"
+  lease   = "4s"
+}
+
 # vrrp_instance registry, a.conf:1
 service "registry" {
   nodes    = ["a", "b"]

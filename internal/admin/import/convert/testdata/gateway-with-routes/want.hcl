@@ -1,3 +1,9 @@
+# keepalived takes over at most 4s after the last advertisement.
+cluster {
+  profile = "normal"
+  lease   = "4s"
+}
+
 # vrrp_sync_group gateway, gw1.conf:1
 service "gateway" {
   nodes    = ["gw1", "gw2"]

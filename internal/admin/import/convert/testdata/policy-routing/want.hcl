@@ -1,3 +1,9 @@
+# keepalived takes over at most 4s after the last advertisement.
+cluster {
+  profile = "normal"
+  lease   = "4s"
+}
+
 # vrrp_instance uplink, fw1.conf:1
 service "uplink" {
   nodes    = ["fw1", "fw2"]

@@ -1,3 +1,9 @@
+# keepalived takes over at most 4s after the last advertisement.
+cluster {
+  profile = "normal"
+  lease   = "4s"
+}
+
 # vrrp_instance front, n1.conf:13
 service "front" {
   nodes    = ["n1", "n2", "n3"]

@@ -1,3 +1,9 @@
+# keepalived takes over at most 4s after the last advertisement.
+cluster {
+  profile = "normal"
+  lease   = "4s"
+}
+
 # vrrp_instance vault, v1.conf:6
 service "vault" {
   nodes = ["v1", "v2"]

@@ -1,3 +1,9 @@
+# keepalived takes over at most 4s after the last advertisement.
+cluster {
+  profile = "normal"
+  lease   = "4s"
+}
+
 # vrrp_instance VI_1, left.conf:3
 service "vi-1" {
   nodes    = ["left", "right"]

@@ -1,3 +1,9 @@
+# keepalived takes over at most 4s after the last advertisement.
+cluster {
+  profile = "normal"
+  lease   = "4s"
+}
+
 # vrrp_instance cloud_internal_vip_51, ctl2.conf:9
 service "cloud-internal-vip-51" {
   nodes = ["ctl2", "ctl1"]
