@@ -93,7 +93,7 @@ func (t *transport) pumpStreams() {
 			continue
 		}
 		wait = time.Millisecond
-		t.closeAtEnd(c)
+		c = t.closeAtEnd(c)
 		select {
 		case t.streams <- c:
 		case <-t.ctx.Done():
@@ -129,12 +129,24 @@ func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 	if err != nil {
 		return nil, err
 	}
-	t.closeAtEnd(c)
-	return c, nil
+	return t.closeAtEnd(c), nil
 }
 
 // closeAtEnd closes c at the latest when the transport ends, so that nobody waits for it.
-func (t *transport) closeAtEnd(c net.Conn) { context.AfterFunc(t.ctx, func() { c.Close() }) }
+func (t *transport) closeAtEnd(c net.Conn) net.Conn {
+	return &stream{c, context.AfterFunc(t.ctx, func() { c.Close() })}
+}
+
+// stream is a connection that the transport's context keeps in memory until it is closed.
+type stream struct {
+	net.Conn
+	release func() bool
+}
+
+func (s *stream) Close() error {
+	s.release()
+	return s.Conn.Close()
+}
 
 func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
 	return t.WriteTo(b, a.Addr)
