@@ -124,6 +124,10 @@ var table = []entry{
 		demo("soak fsync --for ${DURATION:-10m} --profile ${PROFILE:-normal}")},
 	{suite, "soak-rest", "1 h", "No failover without load; it also reports gaps and the machine's stalls", "",
 		demo(`soak rest --for ${DURATION:-1h} --profile ${PROFILE:-ultrafast} ${OUT:+--out "$OUT"}`)},
+	{suite, "soak-memory", "2 h", "Flat memory use with PostgreSQL, rewind and regular switchovers", "postgresql", []step{
+		{shell: "mkdir -p bin"},
+		{packages: lab, run: "^TestSoakMemoryStaysFlat$", env: "HANODE_SOAK=${DURATION:-2h} HANODE_SOAK_EVERY=${EVERY:-2m} " +
+			`HANODE_SOAK_PROFILE=${PROFILE:-normal} HANODE_SOAK_OUT=$(abs "${OUT:-bin/soak-memory.tsv}")`}}},
 
 	// Models and predictions
 	{suite, "model", "hours", "The model checks with larger bounds", "", []step{
