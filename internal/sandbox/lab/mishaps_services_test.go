@@ -229,7 +229,7 @@ func checkMishaps() []mishap {
 			want: screen{protection: api.Degraded, words: []string{"$srv/question"}}},
 		{name: "the program of the check is missing on the active",
 			do: func(x *trial) { x.sh(x.active, "rm $srv/question") }, undo: (*trial).mended,
-			want: screen{protection: api.Degraded, words: []string{"$srv/question"}}},
+			want: screen{protection: api.Protected, words: []string{"not run", "$srv/question"}}},
 		{name: "the check hangs on the active",
 			do: func(x *trial) { x.manner(x.active, "question", "sleep 60") }, undo: (*trial).mended,
 			want: screen{words: []string{"question"}}},
