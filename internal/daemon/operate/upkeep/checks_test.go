@@ -26,6 +26,8 @@ type beating struct {
 	at cluster.Instant
 }
 
+func (beating) Spec() *cluster.ServiceSpec { return new(cluster.ServiceSpec) }
+
 func (b beating) CheckWith(d *agent.Deps) { d.Heard = func(string) cluster.Instant { return b.at } }
 
 func TestChecksAreListedForEachNode(t *testing.T) {
