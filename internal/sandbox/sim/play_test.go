@@ -75,6 +75,9 @@ func newStandIn(t *testing.T, members, leader, specText string) standIn {
 		apply(&state.Command{Join: &state.Join{ID: m.ID, Inc: 1, Boot: cluster.BootID{1}, Version: "1.0", Level: state.FeatureLevel}})
 		voters = append(voters, m.ServerID())
 	}
+	if len(voters) < state.MinVoters {
+		voters = voters[:1]
+	}
 	st.VotersChanged(voters[:min(len(voters), state.MaxVoters)])
 	summary, _ := json.Marshal(decide.Summary{Self: 1, Leader: st.MemberByName(leader).No, Quorum: true})
 	l, err := load(&api.SimulationInput{At: api.At(time.Unix(1_800_000_000, 0)), State: st.Snapshot(), Summary: summary, Spec: compile(t, specText)})
