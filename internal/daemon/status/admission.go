@@ -25,7 +25,7 @@ func reportService(c *snapshot.Detail, view *plan.View, s *state.Service, lastMo
 	case !quorum && view.Up < max(connectsWithin, view.Timing.Kick): // Raft can admit it before the first heartbeats arrive
 		return fromHeartbeats(c, s, &out)
 	case c.Joined():
-		addInSync(c.State(), s, &out)
+		addInSync(c.Snapshot, s, &out)
 		if s.Lock.Sticky && !s.Stopped && out.State != api.StateAway {
 			out.PinnedTo = c.State().MemberName(s.Lock.Holder.Node)
 		}

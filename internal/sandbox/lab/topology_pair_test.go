@@ -9,7 +9,7 @@ import (
 // reboots starts a host that is off with a new boot ID.
 func (o *office) reboots(host string) {
 	o.Helper()
-	must(o.T, o.world.Host(host).Start(o.ctx))
+	o.on(host)
 	o.saves(host, "/root/boot_id", fmt.Sprintf("%08x-0000-4000-8000-000000000000\n", time.Now().Unix()))
 	o.types(host, "mount --bind /root/boot_id /proc/sys/kernel/random/boot_id && systemctl start hanode")
 }

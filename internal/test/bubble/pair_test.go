@@ -22,7 +22,7 @@ func startPair(w *bubble.World, keys string) (a, b *bubble.Machine) {
 
 func awaitBothInSync(m *bubble.Machine) {
 	time.Sleep(3 * time.Second)
-	bubble.Do(m, api.OpWait, api.WaitRequest{Service: "db", For: api.WaitInSync, TimeoutMs: api.Ms(time.Minute)})
+	bubble.Do(m, api.OpWait, api.WaitRequest{Service: "db", For: api.WaitInSync})
 }
 
 func wantFile(w *bubble.World, m *bubble.Machine, want string) {
