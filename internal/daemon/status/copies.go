@@ -104,15 +104,11 @@ func mayBeLeftBehind(c *snapshot.Snapshot, s *state.Service, n cluster.MemberNo)
 }
 
 // addInSync adds the in-sync set from the log, which every member has, whether or not it stores a replica.
-func addInSync(c *snapshot.Snapshot, s *state.Service, out *api.Service) {
+func addInSync(st *state.State, s *state.Service, out *api.Service) {
 	if !s.Lock.Data || out.State == api.StateAway || s.AwaitsFirstStart() {
 		return
 	}
-	for _, n := range s.Lock.InSync.List() {
-		if !mayBeLeftBehind(c, s, n) {
-			out.InSync = append(out.InSync, c.State().MemberName(n))
-		}
-	}
+	out.InSync = inSyncNames(st, s)
 	if out.StandbyState == "ready" && slices.Contains(out.InSync, out.Standby) {
 		out.StandbyState = "in-sync"
 	}

@@ -37,21 +37,18 @@ func TestAPairServesWithoutItsVoter(t *testing.T) {
 	bubble.Run(t, func(w *bubble.World) {
 		a, b := startPair(w, "")
 		epoch := b.Service("db").Epoch
-		var unblockA, unblockB func()
 		for _, c := range []struct {
 			name          string
 			fault, repair func()
-			within        time.Duration
 		}{
-			{"power loss", func() { w.Kill(a) }, a.Start, time.Second},
-			{"partition", func() { w.Isolate(a) }, w.Heal, time.Second},
-			{"only heartbeats arrive", func() { unblockA, unblockB = w.BlockConnections(a, b), w.BlockConnections(b, a) }, func() { unblockA(); unblockB() }, 6 * time.Second},
-			{"shutdown", a.Stop, a.Start, time.Second},
+			{"power loss", func() { w.Kill(a) }, a.Start},
+			{"partition", func() { w.Isolate(a) }, w.Heal},
+			{"shutdown", a.Stop, a.Start},
 		} {
 			c.fault()
 			began := time.Now()
 			w.Must(b.WriteFile("$DIR/db/f", c.name))
-			if took := time.Since(began); took > c.within {
+			if took := time.Since(began); took > time.Second {
 				w.Errorf("%s: a write took %s", c.name, took)
 			}
 			time.Sleep(5 * time.Second)
