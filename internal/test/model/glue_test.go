@@ -50,7 +50,6 @@ type faults struct {
 	unstickStaysPushed  bool // proposes the end of sticky while its gates are still open by sticky
 	unstickBeforeShut   bool // a fenced holder ends the sticky state before its gates have closed
 	restartForgetsAlone bool // a later run ends the sticky state without reading the flag
-	aloneEndsEarly      bool // the flag is cleared although an InSync of its generation can still be committed
 	unstickThoughAlone  bool // a released holder ends the sticky state although it has continued alone
 	stickyWithoutQuorum bool // a restarted daemon serves while sticky
 	ttlAlone            bool // a member raises its TTL by itself
