@@ -120,7 +120,7 @@ func headNotes(w io.Writer, s *api.Status, o Options) {
 		wrap(w, o, "", notAdmitted(s)+" This status may be out of date.")
 	}
 	if cl.Quorum && !stale && s.HasTooFewVoters() {
-		wrap(w, o, "", "Losing the voter "+voters(s.Members)+" stops all services until "+thirdVote(s.Members))
+		wrap(w, o, "", "Losing the voter "+voters(s.Members)+" leaves no quorum until "+thirdVote(s.Members))
 	}
 }
 

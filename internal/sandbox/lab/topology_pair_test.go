@@ -29,11 +29,11 @@ func TestTopologiesTwoNodesWithoutAWitness(t *testing.T) {
 	}
 	shows := func(host, words string) {
 		d.sees(host, "hanode status | tr -s ' \n' ' '", words, siteWait)
-		screen, _ := d.sh(host, "hanode status")
-		t.Log(screen)
 	}
 	d.types(nodeA, initParis)
-	d.opens("Joining without ssh").next(2)
+	page := d.opens("Joining without ssh")
+	page.left = page.left[:2] // the rest adds the witness
+	page.rest()
 	shows(nodeB, "b node")
 	d.changesTo(nodeA, "", "data")
 	movesToB()
@@ -44,7 +44,7 @@ func TestTopologiesTwoNodesWithoutAWitness(t *testing.T) {
 	d.servesAll(nodeB)
 	d.types(nodeB, `p=$(cat /srv/data/pid) && rm /srv/data/pid && kill -9 "$p"`)
 	d.sees(nodeB, "test -s /srv/data/pid && echo restarted-$?", "restarted-0", siteWait)
-	shows(nodeB, "NO QUORUM")
+	shows(nodeB, "No quorum: a is unreachable. db is serving clients")
 
 	t.Log("b reboots after it has written alone, and resumes when a is back")
 	d.switchesOff(nodeB)
