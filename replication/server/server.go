@@ -26,7 +26,8 @@ const Subcommand = "volume-server"
 
 // Events is what a volume server tells the daemon. Each is called by one goroutine, which must not be held up.
 type Events struct {
-	Stalled func(bool) // the disk has begun or ceased to keep requests waiting
+	Stalled func(bool)        // the disk has begun or ceased to keep requests waiting
+	Hung    func(text string) // if set, replaces Failed for a disk that has returned no error
 
 	Replica  func(cluster.Copy)
 	CaughtUp func(cluster.CaughtUp)
@@ -227,6 +228,8 @@ func (s *Server) event(m message) {
 		e.Rewound(*m.Rewound)
 	case m.Kind == kindHigher && e.Higher != nil:
 		e.Higher(m.Epoch)
+	case m.Kind == kindFailed && m.Err == causeHang && e.Hung != nil:
+		e.Hung(m.Text)
 	case m.Kind == kindStalled && e.Stalled != nil:
 		e.Stalled(m.Text != "")
 	case m.Kind == kindFailed && e.Failed != nil:

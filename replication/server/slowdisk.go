@@ -105,13 +105,11 @@ func (w *works) unanswered(d time.Duration) string {
 	for _, v := range w.start.Volumes {
 		dirs = append(dirs, v.Backing)
 	}
-	return fmt.Sprintf("the disk holding %s%s%s", strings.Join(dirs, " or "), notResponding, human.Duration(d))
+	return fmt.Sprintf("the disk holding %s has not responded for %s", strings.Join(dirs, " or "), human.Duration(d))
 }
 
-const notResponding = " has not responded for "
-
-// IsHang reports whether the text of Events.Failed is about a disk that has returned no error.
-func IsHang(text string) bool { return strings.Contains(text, notResponding) }
+// causeHang is the Err of a failure in which the disk has returned no error.
+const causeHang = "hang"
 
 // probeDisk writes to the disk of a standby, which may otherwise be idle while the active node is stalled. Only the duration matters.
 func (w *works) probeDisk() {
@@ -145,7 +143,7 @@ func (w *works) watchDisk(ctx context.Context) {
 	t := time.NewTicker(diskTick)
 	defer t.Stop()
 	var slow slowness
-	var wasSlow bool // since the probes began
+	var wasSlow bool       // since the probes began
 	var next time.Duration // the age at which a call that was reported as hung is reported again
 	for {
 		select {
@@ -175,7 +173,7 @@ func (w *works) watchDisk(ctx context.Context) {
 		if d < cmp.Or(time.Duration(w.hungAfter.Load()), diskHung) {
 			next = 0
 		} else if d >= next && w.tenure.Load() != nil {
-			w.failed(errors.New(w.unanswered(d)))
+			w.h.event(message{Kind: kindFailed, Err: causeHang, Text: w.unanswered(d)})
 			next = d + diskHung // again: a standby that was not heard may be back by then
 		}
 	}

@@ -23,6 +23,18 @@ import (
 func (v *Copy) events(terms *cluster.ServiceSpec) server.Events {
 	step := v.Member.Step
 	no := v.No
+	failed := func(text string, hung bool) {
+		v.mu.Lock()
+		grant := v.grant
+		v.cause = text
+		v.mu.Unlock()
+		if grant != 0 {
+			text, remedy := failure(text)
+			step(decide.DiskFailed{Service: no, Grant: grant, Text: text, Remedy: remedy, Hung: hung})
+			return
+		}
+		v.copyFailed(text)
+	}
 	return server.Events{
 		Replica:  func(r cluster.Copy) { step(decide.Replica{Service: no, Copy: r}) },
 		CaughtUp: func(c cluster.CaughtUp) { step(decide.CaughtUp{Service: no, CaughtUp: c, Terms: terms}) },
@@ -32,18 +44,8 @@ func (v *Copy) events(terms *cluster.ServiceSpec) server.Events {
 			v.Programs.Hear(service.Report{PID: said.Pid, Healthy: said.Healthy, Ready: said.Ready != 0, Text: said.Text})
 		},
 		Higher: func(e cluster.Epoch) { step(decide.HigherEpoch{Service: no, Epoch: e}) },
-		Failed: func(text string) {
-			v.mu.Lock()
-			grant := v.grant
-			v.cause = text
-			v.mu.Unlock()
-			if grant != 0 {
-				text, remedy := failure(text)
-				step(decide.DiskFailed{Service: no, Grant: grant, Text: text, Remedy: remedy, Hung: server.IsHang(text)})
-				return
-			}
-			v.copyFailed(text)
-		},
+		Failed: func(text string) { failed(text, false) },
+		Hung:   func(text string) { failed(text, true) },
 		Deposed: func(why string) {
 			v.Log.Info("the volume server stepped down", "service", v.Service, "why", why)
 			v.mu.Lock()

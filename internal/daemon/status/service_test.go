@@ -70,7 +70,7 @@ func TestStateAndProtectionOfAService(t *testing.T) {
 	when("started after a stop", released("stop"), "about to be started")
 	when("failover limit", func(r *rig) {
 		r.edit(func(s *state.Service) { s.Moves = slices.Repeat([]int64{time.Now().UnixMilli()}, 3) })
-	}, "automatic failover to b", "restarted in place for up to 1 min", "Failover limit reached (3 within 10 min)", "resets automatically at")
+	}, "automatic failover to b", "restarted in place for up to 60 s", "Failover limit reached (3 within 10 min)", "resets automatically at")
 	when("fails everywhere", (*rig).flap, "State:failed", "Protection:down", "DOWN: fails on every node", "exit status 1")
 	when("fencing in doubt", func(r *rig) { r.SetReport("db", "b", func(p *decide.Report) { p.FenceDoubt = true }) },
 		"Protection:degraded ProtectionReasons:[fence-unverified]", "Fencing is not verified on b")

@@ -20,13 +20,12 @@ func interruptNetwork(w *bubble.World, d time.Duration) {
 	w.Heal()
 }
 
-// wantActiveWithin waits until db runs, and checks where and how soon.
+// wantActiveWithin checks where db runs after so much simulated time.
 func wantActiveWithin(w *bubble.World, node string, limit time.Duration) {
 	w.Helper()
-	began := time.Now()
-	w.Until("db runs", func() bool { return w.RunsOn("db") != "" })
-	if on, took := w.RunsOn("db"), time.Since(began); on != node || took > limit {
-		w.Errorf("db runs on %s after %s, want %s within %s", on, took, node, limit)
+	time.Sleep(limit)
+	if on := w.RunsOn("db"); on != node {
+		w.Errorf("after %s, db runs on %q, want %s", limit, on, node)
 	}
 }
 

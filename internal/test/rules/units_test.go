@@ -20,7 +20,6 @@ var ownUnits = map[string]string{
 	"failover/power/watchdog.go":     "the exact value that the kernel refused",
 	"replication/stream/":            "the safety core",
 	"replication/journal/":           "the safety core",
-	"internal/api/status.go":         "a released JSON value",
 	"internal/daemon/survey/loss.go": "an upper bound on data loss, which must not be rounded down",
 	"internal/admin/web/dialog.go":   "a field of the audit log",
 	"internal/sandbox/lab/":          "measurements, which keep one unit so that they can be compared",
