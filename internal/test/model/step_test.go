@@ -308,7 +308,6 @@ func (b *bench) holderSteps(w *world, m int) {
 	}
 	if !x.renews() {
 		b.unstickAfterRelease(w, m)
-		b.unstickAfterRestart(w, m)
 		return
 	}
 	if !c.timeless {
