@@ -7,7 +7,7 @@ var (
 		Remedy:  "{orders}",
 		Section: ServiceSection,
 		Meaning: "No node is serving the service, or it is not running on its active node because its program keeps " +
-			"exiting or was not ready within `start_timeout`. The alarm includes the last line of the program's " +
+			"exiting, is hung, or was not ready within `start_timeout`. The alarm includes the last line of the program's " +
 			"output. " +
 			"It is also raised for a service that is still starting after 10 s without serving clients, or after " +
 			"30 s if an operator moved or restarted it.",
@@ -48,7 +48,7 @@ var (
 		Text:    "{object} is held: {why}",
 		Remedy:  "find out why the service keeps failing, then run hanode service clear {object}",
 		Section: ServiceSection,
-		Meaning: "The service has reached its failover limit.",
+		Meaning: "A leader that runs an earlier release has held the service at its failover limit.",
 		Action:  "See [Failover limit reached](../troubleshooting/service-failures.md#failover-limit-reached).",
 		Clears:  "After `hanode service clear`"})
 

@@ -87,7 +87,7 @@ func TestDecideInTheSituationsOfTheProtocol(t *testing.T) {
 			s.Reports[a] = Report{Ready: true}
 		}, a, "return", false, cluster.SetOf(a, b, w), "a was the previous active node and has resumed"},
 		{"(e') held by an operator", w, func(v *View, s *Service) { v.silent(a); s.Lock.Held, s.HeldWhy = true, "maintenance" }, 0, "", false, 0, "held: maintenance. To reset the limit, run hanode service clear web"},
-		{"(g) too many failovers of late", w, func(v *View, s *Service) { v.silent(a); s.Moves = 3 }, b, "failover", true, cluster.SetOf(b, w), "unreachable"},
+		{"(g) at the failover limit", w, func(v *View, s *Service) { v.silent(a); s.Moves = 3 }, b, "failover", true, cluster.SetOf(b, w), "unreachable"},
 		{"(g) too many failovers of late, and only the active itself can go on", w, func(v *View, s *Service) {
 			v.silent(b)
 			v.Member(a).Inc, v.Group.Admitted[a].Inc = 2, 2

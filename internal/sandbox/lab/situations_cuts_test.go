@@ -153,7 +153,7 @@ func isolated(p *play) {
 	p.until(p.active+" knows the new active node", tier.Timeout(2*time.Second), func() bool { return p.ask(p.active).active() == p.standby })
 }
 
-// flapping isolates whoever is active again and again: the limit of two failovers does not prevent the third.
+// flapping isolates the active node three times. The limit of two failovers does not prevent the third.
 func flapping(p *play) {
 	_, err := p.command(p.ctx, nodeA, "service", "clear", serviceName, "--yes") // earlier situations moved it often
 	p.must(err)

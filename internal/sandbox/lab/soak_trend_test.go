@@ -32,11 +32,8 @@ func (s resourceSample) series() string {
 	return fmt.Sprintf("%s on %s (%s)", s.process, s.host, s.role)
 }
 
-// replacedProcess exits whenever its node hands the service over. Its instances differ by up to a third, so it may grow by replacedPercent.
-const (
-	replacedProcess = "volume-server/moving"
-	replacedPercent = 50
-)
+// replacedProcess exits whenever its node hands the service over.
+const replacedProcess = "volume-server/moving"
 
 // soakSeries lists the processes that the soak must measure, in each role of their host.
 func soakSeries() []resourceSample {
@@ -96,9 +93,6 @@ func resourceTrends(samples []resourceSample, warmup, end time.Duration) (report
 		for i, r := range soakResources {
 			before, after := medianUse(first[key], i), medianUse(last[key], i)
 			parts = append(parts, fmt.Sprintf("%d to %d %s", before, after, r.name))
-			if want.process == replacedProcess {
-				r.percent = replacedPercent
-			}
 			if allowed := max(r.slack, before*r.percent/100); after-before > allowed {
 				problems = append(problems, fmt.Sprintf("%s grew from %s, which is more than %d", key, parts[i], allowed))
 			}

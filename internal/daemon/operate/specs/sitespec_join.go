@@ -83,6 +83,9 @@ func (b *Handlers) join(ctx context.Context, in *inForce, ready, waiting []strin
 // deferred returns the members that a copied spec leaves out of their groups: those that wait already, and the new ones
 // that another site owns. A service that is in a group here is never among them, because the owner may rely on that (A5).
 func (in *inForce) deferred(next *cluster.Spec) []string {
+	if in.level < cluster.LevelEvidence { // an older node would accept a planned move of the incomplete group
+		return nil
+	}
 	names := in.spec.Joining()
 	isKnown := func(m *cluster.ServiceSpec) bool { return in.spec.Service(m.Name) != nil }
 	for i := range next.Services {

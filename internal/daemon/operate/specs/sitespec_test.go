@@ -60,3 +60,13 @@ func TestCopyingBlocksAllocatesInProportionToTheirNumber(t *testing.T) {
 		t.Errorf("20 services take %v allocations, and 200 take %v", few, many)
 	}
 }
+
+func TestMembershipIsDeferredOnlyFromLevel6(t *testing.T) {
+	next := &cluster.Spec{Services: []cluster.ServiceSpec{{Name: "db", Group: "shop"}, {Name: "web", Group: "shop"}}}
+	for level, want := range map[uint64]string{5: "[]", 6: "[web]"} {
+		in := inForce{level: level, spec: &cluster.Spec{Services: next.Services[:1]}}
+		if got := fmt.Sprint(in.deferred(next)); got != want {
+			t.Errorf("level %d defers %s, want %s", level, got, want)
+		}
+	}
+}
