@@ -25,8 +25,8 @@ func joinCmd(e *env) *cobra.Command {
 		Use:   "join --token TOKEN --name NAME --advertise IP[:PORT]",
 		Short: "Join this machine to a cluster as a node",
 		Long: `Joins this machine to a cluster as a node, using a single-use token from "hanode token create". A
-new cluster has one voter until its third member has joined and caught up. Until then, it cannot
-tolerate the loss of a member.
+new cluster has one voter until its third member has joined and caught up. Until then, it has no
+automatic failover.
 
 The command is refused (exit status 3) if the CA does not match, the name is taken, the token is
 used or expired, the clock or version is incompatible, or the port is not reachable in both

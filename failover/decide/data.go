@@ -136,7 +136,7 @@ func (c *Core) tellFacts(v *service) {
 	if l.Epoch < d.told.Epoch {
 		return // the leader's word was quicker than the log
 	}
-	if l.Holder != c.me() || !l.Sticky && l.Gen > d.alone {
+	if l.Holder != c.me() || l.Gen > d.alone && (!l.Sticky || l.InSync == cluster.SetOf(c.self)) {
 		d.alone = 0
 	}
 	holder := l.Holder.Run()
@@ -285,11 +285,7 @@ func (c *Core) tendData(v *service) {
 	var out cluster.MemberSet
 	why := ""
 	for _, n := range (l.InSync | d.waits).Without(c.self).List() {
-		w := c.lost(v, n)
-		if w == "" && d.alone != 0 && d.alone == l.Gen && l.InSync.Has(n) {
-			w = fmt.Sprintf("%s accepted writes alone while the witness was unreachable", c.st.MemberName(c.self))
-		}
-		if w != "" {
+		if w := c.lost(v, n); w != "" {
 			out = out.With(n)
 			why = w
 		}
@@ -297,6 +293,9 @@ func (c *Core) tendData(v *service) {
 		c.slowAlarm(v, n, r.waiting(c.now))
 	}
 	c.endSlowAlarms(v, d.slow&^(l.InSync|d.waits))
+	if d.alone != 0 { // no replica can rejoin until the log has dropped them all
+		out, why = (l.InSync | l.Eligible).Without(c.self), c.st.MemberName(c.self)+" accepted writes alone while it had no quorum"
+	}
 	if out == 0 {
 		return
 	}
@@ -330,8 +329,8 @@ func (c *Core) goAlone(v *service, l *lock.Service) {
 		return
 	}
 	v.data.alone = l.Gen // from now on it may acknowledge alone, whatever else becomes of it
-	c.do(GoAlone{Service: v.no, Epoch: l.Epoch, Gen: l.Gen})
 	c.tellFacts(v)
+	c.do(GoAlone{Service: v.no, Epoch: l.Epoch, Gen: l.Gen})
 }
 
 // slowAlarm tells of a follower that keeps operations waiting.
@@ -360,7 +359,7 @@ func (c *Core) slowObject(v *service, n cluster.MemberNo) string {
 }
 
 func (c *Core) degrade(v *service, l *lock.Service, out cluster.MemberSet, why string) {
-	d := &v.data
+	d, gen := &v.data, l.Gen
 	d.degrading, d.retry = true, c.now.Add(c.renewEvery())
 	me := c.st.MemberName(c.self)
 	dec := &state.Decision{Kind: "degrade", Service: c.name(v), From: me, To: me, EpochFrom: l.Epoch, EpochTo: l.Epoch, OrderedBy: "policy", Outcome: "done", Seen: c.seen(v),
@@ -370,6 +369,8 @@ func (c *Core) degrade(v *service, l *lock.Service, out cluster.MemberSet, why s
 			d.degrading = false
 			if o.Err() == nil && err == nil {
 				d.retry = 0
+			} else if s := c.rec(v); err != nil && s != nil && s.Lock.Gen == gen { // heartbeats can arrive although Raft does not work
+				c.goAlone(v, &s.Lock)
 			}
 		})
 }

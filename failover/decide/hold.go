@@ -347,17 +347,16 @@ func (c *Core) tendSticky(v *service) {
 	if s == nil || v.sticking || v.order != nil || v.closing || s.Lock.Epoch != v.holder.Epoch {
 		return
 	}
-	spec := c.spec(v)
-	if spec == nil {
-		return
-	}
-	lost, back := c.witness()
 	switch {
-	case lost && spec.WitnessLost != "hold" && (!s.Lock.Sticky || v.unstuck == s.Lock.Gen):
-		v.sticking = true
-		c.stick(v, false)
-	case s.Lock.Sticky && back && v.holder.Fresh(c.now) > c.now.Add(v.holder.TTL/2):
-		c.unstick(v)
+	case c.wantsSticky(v):
+		if !s.Lock.Sticky || v.unstuck == s.Lock.Gen {
+			v.sticking = true
+			c.stick(v, false)
+		}
+	case s.Lock.Sticky && c.spec(v) != nil:
+		if _, back := c.witness(); back {
+			c.unstick(v)
+		}
 	}
 }
 
@@ -401,15 +400,8 @@ func (c *Core) onLowered(e Lowered) {
 func (c *Core) stick(v *service, off bool) {
 	l := c.rec(v).Lock
 	cmd := &state.Command{Sticky: &state.Sticky{Service: v.no, Sticky: lock.Sticky{Epoch: l.Epoch, Gen: l.Gen, Holder: c.me(), Off: off, Alone: off && v.data.alone != 0}}}
-	text := "the witness is unreachable, so the service stays on its active node and automatic failover is disabled"
-	if off {
-		text = "the witness is reachable again, and automatic failover is enabled"
-		if c.st.Group.Voters().Len() > state.MinVoters {
-			text = "enough voters are reachable again, and automatic failover is enabled"
-		}
-	}
 	cmd.Decision = &state.Decision{Kind: "witness", Service: c.name(v), From: c.st.MemberName(c.self), To: c.st.MemberName(c.self), OrderedBy: "policy",
-		EpochFrom: l.Epoch, EpochTo: l.Epoch, Sentence: text, Outcome: "done", Seen: c.seen(v)}
+		EpochFrom: l.Epoch, EpochTo: l.Epoch, Sentence: c.stickyText(off), Outcome: "done", Seen: c.seen(v)}
 	c.propose(cmd, func(c *Core, o state.Outcome, err error) {
 		v.sticking = false
 		c.follow(v)

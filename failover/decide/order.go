@@ -254,7 +254,7 @@ func (c *Core) tendOrder(v *service) {
 		case v.askAgain != 0 && c.now >= v.askAgain:
 			c.prepare(v)
 		case v.drained != 0 && c.now.Sub(v.drained) > unstickWait:
-			c.abort(v, fmt.Errorf("%s is pinned to this node because the witness was lost, and too few members are reachable to release it", c.name(v)))
+			c.abort(v, fmt.Errorf("%s is pinned to this node, and too few members are reachable to release it", c.name(v)))
 		}
 		return
 	}

@@ -18,6 +18,7 @@ type OwnReplica struct {
 	Seq     uint64 // orders the reports, which come from several goroutines
 	State   cluster.ReplicaState
 	Async   bool // the volume server was started with all volumes in mode async, whatever the spec says now
+	Alone   bool // the replica has the durable flag of an active node that continued alone; valid only with Before
 
 	// Before is what the log said before the volume server was asked for State; nil: it was not asked.
 	// Only this order shows that a replica was in sync and remounted at the same time.
@@ -53,26 +54,55 @@ func (c *Core) Distrusts(no cluster.ServiceNo, node cluster.MemberNo) bool {
 	return v != nil && c.facts(v).Reports[node].Replica == cluster.ReplicaDistrusted
 }
 
-// unstickForStandby ends the sticky state of a released service that cannot resume here, so that a standby can take over. Only the
-// holder knows that it has acknowledged nothing alone.
+// unstickForStandby ends the sticky state of a service that has stopped here and cannot resume, so that a standby can take over.
 func (c *Core) unstickForStandby(v *service) {
 	s := c.rec(v)
-	if s == nil || !s.Lock.Sticky || s.Lock.Holder != c.me() || v.holder.Epoch != s.Lock.Epoch || v.data.alone != 0 || c.now < v.data.retry {
+	if s == nil || !s.Lock.Sticky || s.Lock.Holder.Node != c.self || c.now < v.data.retry {
 		return
 	}
-	why := " cannot resume the service from its replica, so an in-sync standby may take over without the witness"
-	if r := c.ownReport(v).Replica; r == cluster.ReplicaOpen || r == cluster.ReplicaClosed {
+	l, me := &s.Lock, c.st.MemberName(c.self)
+	alone, known := c.continuedAlone(v, l)
+	if !known {
+		return
+	}
+	rebooted := l.MayHold(&c.st.Group, c.me()) == lock.Rebooted && !l.AllRebooted(&c.st.Group)
+	var why string
+	switch r := c.ownReport(v).Replica; {
+	case alone && rebooted && l.Holder != c.me():
+		why = " had accepted writes alone before it restarted, so no other replica is in sync"
+	case alone:
+		return
+	case rebooted, r != cluster.ReplicaOpen && r != cluster.ReplicaClosed:
+		why = " cannot resume the service from its replica, so an in-sync standby may take over"
+	default:
 		if _, back := c.witness(); !back || !c.displaced(v) {
 			return
 		}
-		why = " cannot resume the service because of other services, and the witness is reachable again, so a standby may take over"
+		why = " cannot resume the service because of other services, so a standby may take over"
 	}
-	l, me := &s.Lock, c.st.MemberName(c.self)
 	v.data.retry = c.now.Add(c.renewEvery())
 	c.proposeOnce(&v.data.unsticking, &state.Command{
-		Sticky: &state.Sticky{Service: v.no, Sticky: lock.Sticky{Epoch: l.Epoch, Gen: l.Gen, Holder: c.me(), Off: true}},
+		Sticky: &state.Sticky{Service: v.no, Sticky: lock.Sticky{Epoch: l.Epoch, Gen: l.Gen, Holder: l.Holder, Off: true, Alone: alone}},
 		Decision: &state.Decision{Kind: "witness", Service: s.Name, From: me, To: me, OrderedBy: "policy", EpochFrom: l.Epoch, EpochTo: l.Epoch, Outcome: "done",
 			Sentence: me + why}})
+}
+
+// continuedAlone reports whether this node has acknowledged writes that an in-sync replica may be missing. It is known only after the
+// tenure has been fenced: by a Release, or by the start of this run (V0). A later run needs the flag from an intact replica.
+func (c *Core) continuedAlone(v *service, l *lock.Service) (alone, known bool) {
+	spec, own, files := c.spec(v), &v.data.own, v.data.replicas[c.self]
+	switch {
+	case l.Holder == c.me():
+		return v.data.alone != 0, v.holder.Phase == lease.Released && v.holder.Epoch == l.Epoch
+	case !c.joined, spec == nil, l.Holder.Inc == 0, v.holder.Epoch > l.Epoch:
+		return false, false
+	case !l.Data:
+		return false, true
+	case own.Before == nil, !files.Good, files.Pos.Epoch == 0, own.State != cluster.ReplicaOpen && own.State != cluster.ReplicaRemounted:
+		return false, false
+	}
+	// A memory region continues alone without waiting for the flag.
+	return own.Alone, own.Alone || !slices.ContainsFunc(spec.Memories, func(m cluster.MemorySpec) bool { return m.Checkpoint == "sync" })
 }
 
 // displaced reports whether other services keep a service off this node.
@@ -100,7 +130,7 @@ func (c *Core) tendReplica(v *service) {
 	} else if v.data.closedAt == 0 {
 		v.data.closedAt = c.now
 	}
-	if v.holder.Phase == lease.Released {
+	if !v.holder.Renews() {
 		c.unstickForStandby(v)
 	}
 }

@@ -113,8 +113,7 @@ func (c *Core) tendShutdown() {
 
 // servesAlone reports whether a service is sticky, or is about to be.
 func (c *Core) servesAlone(v *service) bool {
-	lost, _ := c.witness()
-	return v.holder.Sticky || lost && c.spec(v) != nil && c.spec(v).WitnessLost != "hold"
+	return v.holder.Sticky || c.wantsSticky(v)
 }
 
 // stopForShutdown stops a service and flushes its volumes. The node keeps the lease, so that no Grant starts it again.

@@ -68,6 +68,9 @@ func (v *View) Leave(s *Service, a Active) (to *Member, kind, why string) {
 		if pref == nil || a.Heard[pref.No] < s.Spec.FailbackAfter || v.strandsDependent(s, pref) {
 			return nil, "", ""
 		}
+		if v.isPair() { // it is sticky for as long as it runs here
+			s = s.unstuck()
+		}
 		if why, _ := v.rank(s, pref, pref.Name, 0); why == "" && s.Reports[pref.No].Ready && !s.Reports[pref.No].Unhealthy && !v.strandsCompetitor(s, pref) {
 			return pref, "failback", fmt.Sprintf("the preferred node %s has been healthy for %s", pref.Name, s.Spec.FailbackAfter)
 		}

@@ -26,7 +26,7 @@ type Outlook struct {
 	Spent     bool     // a node could take over, but the failover limit delays that unless the active node is lost
 	Blind     bool     // this member lacks an input of the decision
 	Text      string   // "automatic failover to b", "DOWN until a returns"
-	Reasons   []string // no-standby, standby-behind, witness-lost, no-spare-vote, approval-needed, paused, held, start-order
+	Reasons   []string // no-standby, standby-behind, one-vote, witness-lost, no-spare-vote, approval-needed, paused, held, start-order
 
 	Next    cluster.MemberNo // the node that is promoted if a failover takes place
 	Standby cluster.MemberNo // Next, if it reports no problem
@@ -171,7 +171,8 @@ func (v *View) obstacles(s *Service, standby *Member, behind bool) (reasons []st
 	}
 	noQuorum := v.whyNoQuorum(standby, s.Lock.Holder.Node)
 	add(standby == nil && behind, "standby-behind")
-	add(s.Lock.Sticky, "witness-lost")
+	add(s.Lock.Sticky && v.isPair(), "one-vote")
+	add(s.Lock.Sticky && !v.isPair(), "witness-lost")
 	add(!s.Lock.Sticky && noQuorum != "", noQuorum)
 	add(s.Paused, "paused")
 	add(s.Lock.Held, "held")

@@ -417,7 +417,7 @@ func (v *View) rank(s *Service, m *Member, name string, place int) (string, int)
 	case m.Deaf:
 		return name + " cannot receive heartbeats from a majority of the members (check its network and firewall)", 0
 	case s.Lock.Sticky && m.No != h.Node:
-		return fmt.Sprintf("%s cannot take over because the witness was lost and %s may still be serving alone", name, v.name(h.Node)), 0
+		return fmt.Sprintf("%s cannot take over because the service is pinned to %s, which may still be serving alone", name, v.name(h.Node)), 0
 	case s.Lock.Sticky && m.Inc == h.Inc && !s.Released:
 		return fmt.Sprintf("%s has not yet confirmed that it stopped the service", name), 0
 	}

@@ -75,7 +75,7 @@ func TestDecideInTheSituationsOfTheProtocol(t *testing.T) {
 		{"(d) the active leads and is cut off: it hears itself", a, func(v *View, s *Service) { v.silent(b); v.silent(w) }, 0, "", false, 0, "a is active and reachable"},
 		{"(e) the witness is dead", b, func(v *View, s *Service) { v.silent(w); s.Lock.Sticky = true }, 0, "", false, 0, "a is active and reachable"},
 		{"(e) and then the active dies", b, func(v *View, s *Service) { v.silent(w); v.silent(a); s.Lock.Sticky = true }, 0, "", false, 0,
-			"b cannot take over because the witness was lost and a may still be serving alone"},
+			"b cannot take over because the service is pinned to a, which may still be serving alone"},
 		{"(e) and the active could not shut everything", b, func(v *View, s *Service) {
 			s.Lock.Sticky = true
 			s.Reports[a] = Report{Epoch: 4}

@@ -17,6 +17,19 @@ func SurvivesAny(g *lock.Group, reachable cluster.MemberSet) bool {
 	return g.Majority(reachable) && !slices.ContainsFunc(reachable.List(), func(n cluster.MemberNo) bool { return !Survives(g, reachable, n) })
 }
 
+// IsPair reports whether a cluster has one or two voters, none of which is a witness.
+func IsPair(g *lock.Group, isWitness func(cluster.MemberNo) bool) bool {
+	voters := g.Voters()
+	return voters.Len() <= 2 && !slices.ContainsFunc(voters.List(), isWitness)
+}
+
+func (v *View) isPair() bool {
+	return IsPair(v.Group, func(n cluster.MemberNo) bool {
+		m := v.Member(n)
+		return m != nil && m.Role == cluster.RoleWitness
+	})
+}
+
 // whyNoQuorum returns the reason why the failure of the active node would leave no quorum, or "". standby may be nil.
 func (v *View) whyNoQuorum(standby *Member, active cluster.MemberNo) string {
 	var reachable cluster.MemberSet

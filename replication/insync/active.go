@@ -110,7 +110,7 @@ func (a *Active) SetFacts(now cluster.Instant, f Facts) []Action {
 			a.out = append(a.out, Turned{f.Epoch, f.Gen})
 		}
 	}
-	if a.flag != (Flag{}) && f.Gen > a.flag.Gen && !f.Sticky {
+	if a.flag != (Flag{}) && (f.Gen > a.flag.Gen && !f.Sticky || f.Holder == a.self && f.Alone == 0) {
 		a.flag, a.flagStored = Flag{}, false
 		a.out = append(a.out, StoreAlone{})
 	}
@@ -155,9 +155,10 @@ func (a *Active) Fence(why string) []Action {
 	return a.done()
 }
 
-// GoAlone is the daemon's word that the witness and every standby are silent while sticky: the active goes on without them, once the flag is stored.
+// GoAlone lets a sticky active node continue without its standbys, once the flag is stored. Newer facts can overtake this request, so it
+// counts only while they confirm it.
 func (a *Active) GoAlone() []Action {
-	if !a.leading || a.deposed || !a.facts.Sticky || a.flag != (Flag{}) {
+	if !a.leading || a.deposed || !a.facts.Sticky || a.facts.Alone == 0 || a.flag != (Flag{}) {
 		return nil
 	}
 	a.flag = Flag{a.facts.Epoch, a.facts.Gen}

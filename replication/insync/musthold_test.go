@@ -30,15 +30,18 @@ func TestWhoMustHoldAWrite(t *testing.T) {
 	f.Peers = admitted(Run{Member: 1, Inc: 1}, Run{Member: 2, Inc: 1}, Run{Member: 3, Inc: 2})
 	a.SetFacts(5, f)
 	want("its run is over, and the log refuses that InSync", 2)
-	f.Gen, f.Sticky = 6, true
+	f.Gen, f.Sticky, f.Alone = 6, true, 6
 	a.SetFacts(6, f)
 	a.GoAlone()
 	want("the active wants to go on alone, and has not made it known", 2)
 	a.AloneStored(Flag{3, 6})
 	want("it has")
-	f.Gen, f.Sticky = 7, false
+	f.Gen, f.Alone = 7, 0
 	a.SetFacts(7, f)
-	want("somebody else may be granted the service again", 2)
+	want("the standby was dropped and has rejoined, and the service is still sticky", 2)
+	a.GoAlone()
+	a.AloneStored(Flag{3, 7})
+	want("an outdated request to continue alone", 2)
 }
 
 func TestNobodyWaitsForACopyAtAnotherSite(t *testing.T) {

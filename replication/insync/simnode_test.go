@@ -32,6 +32,9 @@ func (s *sim) tell(n *simNode) {
 	f := s.facts[n.at]
 	p := n.p
 	p.sb.SetFacts(f)
+	if was := p.act.facts.Alone; f.Gen <= was || f.Sticky && f.InSync.Len() > 1 { // as the core does
+		f.Alone = was
+	}
 	s.do(n, p.act.SetFacts(s.now, f))
 	if n.p != p {
 		return
@@ -255,6 +258,7 @@ func (s *sim) daemon(n *simNode) {
 		s.props = append(s.props, proposal{what: "sticky", e: f.Epoch, g: f.Gen, by: by, on: true})
 	case k == 6 && f.Sticky:
 		if !s.proposedOff[f.Gen] {
+			p.act.facts.Alone = f.Gen
 			s.do(n, p.act.GoAlone())
 		}
 	case k == 7 && f.Sticky:

@@ -41,7 +41,7 @@ type ordered struct {
 	run    insync.Run
 	at     int // of the facts that it has heard
 	led    cluster.Epoch
-	alone  bool
+	alone  cluster.Generation
 	off    cluster.Generation // of which it has proposed the end of going on alone
 	app    *region.App
 	writes chan struct{} // closed when its application has ended
@@ -117,7 +117,7 @@ func (w *anyOrder) begin(n *ordered, dir string) {
 		}}
 	})
 	n.files.Store(uint64(6 + w.r.IntN(2))) // 6: images wait there for their files
-	n.alone = false
+	n.alone = 0
 }
 
 func (w *anyOrder) end(n *ordered) {
@@ -155,8 +155,11 @@ func (w *anyOrder) hear(n *ordered) {
 	n.at++
 	f := w.facts[n.at]
 	w.note("%d hears of epoch %d, generation %d", n.run.Member, f.Epoch, f.Gen)
+	if f.Gen > n.alone && (!f.Sticky || f.InSync.Len() == 1) {
+		n.alone = 0
+	}
+	f.Alone = n.alone
 	n.SetFacts(f)
-	n.alone = n.alone && f.Sticky
 	if f.Holder != n.run || n.led >= f.Grant || n.Status().Role != "standby" {
 		return
 	}
@@ -216,7 +219,7 @@ func (w *anyOrder) leaveBehind(n *ordered, patience time.Duration) {
 // stick proposes that the active stays without the witness, or the end of that.
 func (w *anyOrder) stick(n *ordered, off bool) {
 	f := w.facts[n.at]
-	c := lock.Sticky{Epoch: f.Epoch, Gen: f.Gen, Holder: lock.Holder{Node: n.run.Member, Inc: n.run.Inc}, Off: off, Alone: off && n.alone}
+	c := lock.Sticky{Epoch: f.Epoch, Gen: f.Gen, Holder: lock.Holder{Node: n.run.Member, Inc: n.run.Inc}, Off: off, Alone: off && n.alone != 0}
 	if off {
 		n.off = f.Gen
 	}
@@ -237,7 +240,8 @@ func (w *anyOrder) tend(n *ordered) {
 	case k == 3 && !f.Sticky:
 		w.stick(n, false)
 	case k == 4 && f.Sticky && n.off != f.Gen:
-		n.alone = true
+		n.alone, f.Alone = f.Gen, f.Gen
+		n.SetFacts(f)
 		n.GoAlone()
 	case f.Sticky:
 		w.stick(n, true)

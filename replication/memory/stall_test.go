@@ -314,12 +314,12 @@ func TestTheActiveGoesOnAloneOnlyWhileNobodyElseMayBeGrantedTheService(t *testin
 	put(r, 0, 1)
 	answered := unanswered(t, begin(t, r), "without a member that could be granted the service")
 	l.gen++
-	l.sticky = true
+	l.sticky, l.alone = true, l.gen
 	l.tell(a)
 	a.GoAlone()
 	answer(t, answered, "alone")
 	l.gen++
-	l.sticky = false
+	l.sticky, l.alone = false, 0
 	l.tell(a)
 	put(r, 0, 2)
 	unanswered(t, begin(t, r), "after the end of that")

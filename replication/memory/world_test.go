@@ -141,6 +141,7 @@ type log struct {
 	inSync cluster.MemberSet
 	second cluster.MemberSet // members that are in their second run
 	sticky bool
+	alone  cluster.Generation
 }
 
 func (l *log) tell(members ...*member) {
@@ -150,7 +151,8 @@ func (l *log) tell(members ...*member) {
 }
 
 func (l *log) facts() insync.Facts {
-	return insync.Facts{Epoch: l.epoch, Grant: l.grant, Gen: l.gen, Holder: l.run(l.holder), InSync: l.inSync, Sticky: l.sticky, Peers: []cluster.Peer{{Run: l.run(1)}, {Run: l.run(2)}, {Run: l.run(3)}}}
+	return insync.Facts{Epoch: l.epoch, Grant: l.grant, Gen: l.gen, Holder: l.run(l.holder), InSync: l.inSync, Sticky: l.sticky, Alone: l.alone,
+		Peers: []cluster.Peer{{Run: l.run(1)}, {Run: l.run(2)}, {Run: l.run(3)}}}
 }
 
 // run is the one of a member that the log has admitted.

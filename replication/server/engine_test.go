@@ -187,7 +187,7 @@ func TestADrainHoldsWritesUntilTheMoveIsAborted(t *testing.T) {
 
 func TestAStickyActiveContinuesAlone(t *testing.T) {
 	simulate(t, func(b *testbed) {
-		b.facts.Sticky = true
+		b.facts.Sticky, b.facts.Alone = true, 1
 		a, _ := b.pair()
 		b.partition()
 		done := a.startWrite("f", "x")

@@ -214,6 +214,9 @@ func newGroup(t *testing.T, copies int, modes ...insync.Mode) *group {
 
 func (g *group) snapshot() {
 	f := insync.Facts{Epoch: g.svc.Epoch, Grant: g.grant, Gen: g.svc.Gen, Holder: insync.Run{Member: g.svc.Holder.Node, Inc: g.svc.Holder.Inc}, InSync: g.svc.InSync, Sticky: g.svc.Sticky}
+	if f.Sticky {
+		f.Alone = f.Gen // permits GoAlone
+	}
 	for _, n := range g.nodes {
 		f.Peers = append(f.Peers, cluster.Peer{Run: insync.Run{Member: n.no, Inc: g.grp.Admission(n.no).Inc}, Remote: g.remote.Has(n.no)})
 	}

@@ -228,8 +228,10 @@ func effectOfLoss(s *api.Status, v *api.Service, m *api.Member, spareVotes int) 
 		return lossEffect{Word: Word{clean(v.IfActiveFails), "warn"}, moves: true}
 	case v.Active == m.Name:
 		return plainly(orDash(v.IfActiveFails), "bad")
+	case spareVotes < 0 && v.PinnedTo != "":
+		return plainly("keeps running without a quorum", "warn")
 	case spareVotes < 0 && slices.Contains(v.ProtectionReasons, api.ReasonWitnessLost):
-		// The status does not say whether the service has been pinned to its node.
+		// An older daemon does not say whether the service has been pinned to its node.
 		return lossEffect{Word: Word{`keeps running, unless witness_lost is "hold"`, "warn"}, unsure: true}
 	case spareVotes < 0:
 		return plainly("DOWN: no quorum", "bad")

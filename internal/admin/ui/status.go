@@ -120,7 +120,7 @@ func headNotes(w io.Writer, s *api.Status, o Options) {
 		wrap(w, o, "", notAdmitted(s)+" This status may be out of date.")
 	}
 	if cl.Quorum && !stale && s.HasTooFewVoters() {
-		wrap(w, o, "", "Losing the voter "+voters(s.Members)+" stops all services until "+thirdVote(s.Members))
+		wrap(w, o, "", "Losing the voter "+voters(s.Members)+" leaves no quorum until "+thirdVote(s.Members))
 	}
 }
 
@@ -536,7 +536,10 @@ func reasonText(r string, v *api.Service) string {
 	case api.ReasonFenceUnverified:
 		return "fence-unverified: after a failover, the service may run on two nodes"
 	case api.ReasonOneVote:
-		return "one-vote: losing the only voter stops all services until the cluster has three members"
+		if v.PinnedTo != "" {
+			return "one-vote: the service is pinned to " + clean(v.PinnedTo) + " and does not need the other node to keep running. Automatic failover needs a witness"
+		}
+		return "one-vote: high availability needs three voters, such as two nodes and a witness"
 	}
 	return r
 }

@@ -12,7 +12,7 @@ var reportSeq atomic.Uint64
 
 // ownReplica returns the report for the core, which the caller sends after it has released mu. For before, see decide.OwnReplica.
 func (v *Copy) ownReplica(before *cluster.Facts) decide.OwnReplica {
-	r := decide.OwnReplica{Service: v.No, Seq: reportSeq.Add(1), Before: before, Async: v.runsAsync()}
+	r := decide.OwnReplica{Service: v.No, Seq: reportSeq.Add(1), Before: before, Async: v.runsAsync(), Alone: v.last.Alone}
 	switch {
 	case v.server == nil && !v.since.IsZero():
 		r.State = cluster.ReplicaFailed

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hanode/hanode/cluster/state"
@@ -26,6 +27,11 @@ func reportService(c *snapshot.Detail, view *plan.View, s *state.Service, lastMo
 		return fromHeartbeats(c, s, &out)
 	case c.Joined():
 		addInSync(c.State(), s, &out)
+		for _, n := range s.Lock.InSync.List() {
+			if mayBeLeftBehind(c.Snapshot, s, n) {
+				out.InSync = slices.DeleteFunc(out.InSync, func(name string) bool { return name == c.State().MemberName(n) })
+			}
+		}
 		if s.Lock.Sticky && !s.Stopped && out.State != api.StateAway {
 			out.PinnedTo = c.State().MemberName(s.Lock.Holder.Node)
 		}

@@ -49,7 +49,7 @@ type Data struct {
 
 	Files    uint32   // see state.Service
 	Restored bool     // see state.Service.AwaitsFirstStart
-	Doubted  []string // remounted or distrusted (D21); all members unless Current
+	Doubted  []string // remounted or distrusted (D21), or possibly left behind; all members unless Current
 	Current  bool     // this run of the daemon is admitted, so it has replayed the log
 }
 
@@ -79,7 +79,7 @@ func describeData(c *snapshot.Snapshot, st *state.State, s *state.Service) Data 
 		Names: map[cluster.MemberNo]string{}, Files: s.Files, Restored: s.AwaitsFirstStart(), Current: c.Joined()}
 	for i := range st.Members {
 		d.Names[st.Members[i].No] = st.Members[i].Name
-		if !d.Current || s.Lock.Remounted(st.Members[i].No) {
+		if !d.Current || s.Lock.Remounted(st.Members[i].No) || mayBeLeftBehind(c, s, st.Members[i].No) {
 			d.Doubted = append(d.Doubted, st.Members[i].Name)
 		}
 	}
@@ -95,6 +95,12 @@ func inSyncNames(st *state.State, s *state.Service) (names []string) {
 		names = append(names, st.MemberName(n))
 	}
 	return names
+}
+
+// mayBeLeftBehind reports whether a sticky active node may have continued without a replica, which it cannot record in the log.
+func mayBeLeftBehind(c *snapshot.Snapshot, s *state.Service, n cluster.MemberNo) bool {
+	reachable := func(n cluster.MemberNo) bool { return n == c.Self() || c.Alive(n) }
+	return s.Lock.Sticky && n != s.Lock.Holder.Node && !(reachable(n) && reachable(s.Lock.Holder.Node))
 }
 
 // addInSync adds the in-sync set from the log, which every member has, whether or not it stores a replica.
@@ -165,7 +171,7 @@ func CopyOf(d *Data, st *server.Status, name string) api.Copy {
 		c.Why = "changed outside hanode"
 		return c
 	}
-	if name == d.Active && !slices.Contains(d.Doubted, name) || slices.Contains(d.ShownInSync(), name) {
+	if name == d.Active && !slices.Contains(d.Doubted, name) || slices.Contains(d.ShownInSync(), name) && !st.Alone {
 		c.State = "all"
 		return c
 	}

@@ -92,10 +92,7 @@ func ServiceStatus(c *snapshot.Detail, view *plan.View, s *state.Service) api.Se
 		out.Protection = api.Down
 		out.SetOutlook(api.OutlookDown, "DOWN: failed on "+out.Active)
 	case total < 3:
-		out.ProtectionReasons = slices.DeleteFunc(out.ProtectionReasons, func(r string) bool { return r == api.ReasonNoSpareVote })
-		if !witnessVotes(c.State()) { // none is lost that has never been there
-			out.ProtectionReasons = slices.DeleteFunc(out.ProtectionReasons, func(r string) bool { return r == api.ReasonWitnessLost })
-		}
+		out.ProtectionReasons = slices.DeleteFunc(out.ProtectionReasons, func(r string) bool { return r == api.ReasonNoSpareVote || r == api.ReasonOneVote })
 		out.ProtectionReasons = append(out.ProtectionReasons, api.ReasonOneVote)
 	case o.Protected && !spareVote: // a failover would work, but the active node depends on another member for its quorum
 		out.ProtectionReasons = append(out.ProtectionReasons, api.ReasonNoSpareVote)
@@ -174,7 +171,7 @@ func unknownOn(node string) string {
 // withoutQuorumText says what a node without a quorum knows of a service that no reachable node is running.
 func withoutQuorumText(view *plan.View, f *plan.Service, pinned bool) string {
 	if h := view.Member(f.Lock.Holder.Node); pinned && h != nil && view.Silent(h.No) {
-		return fmt.Sprintf("the service is pinned to %[1]s because the witness was lost, and may still be running there. It does not fail over when the quorum returns, so bring back %[1]s", h.Name)
+		return fmt.Sprintf("the service is pinned to %[1]s, and may still be running there. It does not fail over when the quorum returns, so bring back %[1]s", h.Name)
 	}
 	var unreachable []string
 	for _, m := range view.Members {
@@ -197,12 +194,6 @@ func spentText(s *state.Service, spec *cluster.Spec, retry time.Duration) string
 	}
 	return fmt.Sprintf("Failover limit reached (%d within %s). If the program fails, it is restarted in place for up to %s before it fails over.%s To reset it now, run hanode service clear %s",
 		spec.MaxFailovers, human.Duration(spec.FailoversWithin), human.Duration(retry), until, s.Name)
-}
-
-func witnessVotes(s *state.State) bool {
-	return slices.ContainsFunc(s.Members, func(m state.Member) bool {
-		return !m.Removed && m.Role == cluster.RoleWitness && s.Group.IsVoter(m.No)
-	})
 }
 
 func serviceState(s *state.Service, look decide.Look, alive bool) string {

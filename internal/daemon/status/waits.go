@@ -224,14 +224,15 @@ func reached(v *api.Service, goal string) bool {
 	return active && (v.ProtectionWithinSite() == api.Protected || goal == api.WaitInSync && hasInSyncStandby(v))
 }
 
-// hasInSyncStandby reports whether a service would be protected within its site if it had free space, passed its checks and needed no approval.
+// hasInSyncStandby reports whether a service would be protected within its site if it had three voters and free space, passed its checks and needed no approval.
 func hasInSyncStandby(v *api.Service) bool {
 	reasons := v.ReasonsWithinSite()
-	unrelated := append([]string{api.ReasonDiskFull, api.ReasonApprovalNeeded, api.ReasonCheckFailed, api.ReasonCheckNotRun}, api.StandbyDoubts...)
+	unrelated := append([]string{api.ReasonDiskFull, api.ReasonApprovalNeeded, api.ReasonCheckFailed, api.ReasonCheckNotRun, api.ReasonOneVote}, api.StandbyDoubts...)
 	if v.Outlook == api.OutlookFailover {
 		unrelated = append(unrelated, api.ReasonNoSpareVote) // only the active node has none
 	}
-	return v.StandbyState == "in-sync" && len(reasons) > 0 &&
+	inSync := v.StandbyState == "in-sync" || v.StandbyState == "all" && v.PinnedTo != "" && slices.Contains(v.InSync, v.Standby)
+	return inSync && len(reasons) > 0 &&
 		!slices.ContainsFunc(reasons, func(r string) bool {
 			return !slices.Contains(unrelated, r)
 		})

@@ -240,7 +240,7 @@ func (w *world) aliveService(leader *host, s *state.Service) {
 	if s.Lock.Holder.Node != no(at.i) {
 		w.fail("liveness: %s is served by %s, the log says member %d", s.Name, at.name, s.Lock.Holder.Node)
 	}
-	if s.Lock.Sticky {
+	if s.Lock.Sticky && leader.core.State().Group.Voters().Len() >= state.MinVoters {
 		w.fail("liveness: %s is still sticky", s.Name)
 	}
 	if s.Lock.Data && s.Lock.InSync != s.Lock.Eligible {

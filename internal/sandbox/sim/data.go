@@ -27,6 +27,7 @@ type volume struct {
 	ops  []op
 	disk int // how many of them are durable
 	fs   backing
+	flag cluster.Generation // alone, as it is stored on the disk
 
 	run     uint32 // the life of the daemon that it belongs to
 	facts   decide.Facts
@@ -88,6 +89,9 @@ func (v *volume) toldFacts(f decide.Facts) {
 	}
 	if v.alone != 0 && f.Alone == 0 {
 		v.alone = 0
+	}
+	if f.Gen > v.flag && !f.Sticky || f.Holder == f.Self && f.Alone == 0 {
+		v.flag = 0
 	}
 	v.facts = f
 	if v.leads != 0 && (f.Holder != f.Self || f.Epoch < v.leads) {
@@ -438,7 +442,7 @@ func (h *host) goAlone(a decide.GoAlone) {
 	life := h.life
 	h.w.after(h.w.disk(), func() {
 		if h.life == life && v.live() && v.leads == a.Epoch && v.facts.Gen == a.Gen && v.facts.Alone == a.Gen {
-			v.alone = a.Gen
+			v.alone, v.flag = a.Gen, a.Gen
 			h.w.res.Alones++
 			v.settle()
 		}

@@ -75,6 +75,9 @@ func newStandIn(t *testing.T, members, leader, specText string) standIn {
 		apply(&state.Command{Join: &state.Join{ID: m.ID, Inc: 1, Boot: cluster.BootID{1}, Version: "1.0", Level: state.FeatureLevel}})
 		voters = append(voters, m.ServerID())
 	}
+	if len(voters) < state.MinVoters {
+		voters = voters[:1]
+	}
 	st.VotersChanged(voters[:min(len(voters), state.MaxVoters)])
 	summary, _ := json.Marshal(decide.Summary{Self: 1, Leader: st.MemberByName(leader).No, Quorum: true})
 	l, err := load(&api.SimulationInput{At: api.At(time.Unix(1_800_000_000, 0)), State: st.Snapshot(), Summary: summary, Spec: compile(t, specText)})
@@ -157,7 +160,7 @@ func TestPlayPredictsTheSituationsOfTheProtocol(t *testing.T) {
 		{"e", "a", "b dies and the witness is down", "uninterrupted a", ""},
 		{"e", "a", "b dies and the witness dies", "down", "no quorum: 2 of 3 votes are needed"},
 		{"e", "a", "a dies and the witness is down", "down", "no quorum"},
-		{"e", "a", "w is down, a dies, 5s, w returns", "down", "a may still be serving alone"},
+		{"e", "a", "w is down, a dies, 5s, w returns", "down", "pinned to a, which may still be serving alone"},
 		{"i", "a", "a hangs, 3s, a returns", "failover a b", ""},
 		{"i", "b", "a hangs 50ms a returns", "uninterrupted a", ""},
 		{"l", "a", "b dies, 3s, a dies, 1s, b returns", "down", "b is not in sync"},

@@ -93,7 +93,7 @@ func (v *volume) reportOwn() {
 	}
 	v.fs.reports++
 	before := v.facts.Facts
-	r := decide.OwnReplica{Service: v.no, Seq: v.fs.reports, Before: &before}
+	r := decide.OwnReplica{Service: v.no, Seq: v.fs.reports, Before: &before, Alone: v.flag != 0}
 	switch {
 	case v.h.w.o.Plant == "remount-unreported":
 	case v.fs.failed && v.h.w.o.Plant != "grant-before-open":

@@ -150,7 +150,7 @@ var recordedSeeds = map[string]uint64{
 	"degrade-without-commit": 2,
 	"in-sync-before-waiting": 139,
 	"remount-unreported":     1,
-	"grant-before-open":      21,
+	"grant-before-open":      25,
 }
 
 func catch(t *testing.T, plants []string, rule string) {

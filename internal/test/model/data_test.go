@@ -91,7 +91,7 @@ func (b *bench) followData(w *world, m int) {
 	if x.data.waitGen != r.gen {
 		x.data.wait, x.data.waitGen = 0, 0
 	}
-	if x.data.alone != 0 && r.gen > x.data.alone && !r.sticky {
+	if x.data.alone != 0 && r.gen > x.data.alone && (!r.sticky || r.inSync == 1<<m) {
 		x.data.alone = 0
 	}
 }
@@ -260,7 +260,7 @@ func (b *bench) peerSteps(w *world, m, o int) {
 	if c.onFsync && (y.data.hdr <= x.epoch && (y.closed < x.epoch || c.code.acceptsPromised) || c.code.noStreamEpoch) && y.data.dur&x.data.has&^w.disk.told[o] != 0 {
 		b.try(w, action{k: doReport, a: u, b: uint8(o)}, func(n *world) bool { n.disk.told[o] = y.data.dur; return true })
 	}
-	if in && w.disk.degrade != [3]uint8{r.epoch, r.gen, uint8(o)} {
+	if (in || x.data.alone != 0) && w.disk.degrade != [3]uint8{r.epoch, r.gen, uint8(o)} {
 		b.try(w, action{k: doDegrade, a: u, b: uint8(o)}, func(n *world) bool { n.disk.degrade = [3]uint8{r.epoch, r.gen, uint8(o)}; return true })
 	}
 	if in || x.data.alone != 0 {

@@ -49,6 +49,7 @@ type faults struct {
 	restickOnTimeout    bool // relies on sticky again when its end's proposal timed out
 	unstickStaysPushed  bool // proposes the end of sticky while its gates are still open by sticky
 	unstickBeforeShut   bool // a fenced holder ends the sticky state before its gates have closed
+	restartForgetsAlone bool // a later run ends the sticky state without reading the flag
 	unstickThoughAlone  bool // a released holder ends the sticky state although it has continued alone
 	stickyWithoutQuorum bool // a restarted daemon serves while sticky
 	ttlAlone            bool // a member raises its TTL by itself

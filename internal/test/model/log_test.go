@@ -51,6 +51,16 @@ func (b *bench) stickySteps(w *world, m int) {
 	}
 }
 
+// unstickAfterRestart lets a later run of the holder's node end the sticky state, with the flag that it finds on its disk.
+func (b *bench) unstickAfterRestart(w *world, m int) {
+	if r := w.sees(m); r.sticky && int(r.holder) == m && r.inc != w.m[m].inc {
+		b.try(w, action{k: doUnstick, a: uint8(m)}, func(n *world) bool {
+			n.off, n.offAlone = [2]uint8{r.epoch, r.gen}, b.saysAlone(n, m) && !b.c.code.restartForgetsAlone
+			return true
+		})
+	}
+}
+
 // unstickAfterRelease lets a holder that has released its service end the sticky state, whatever its reason (decide.unstickForStandby).
 func (b *bench) unstickAfterRelease(w *world, m int) {
 	x, r := &w.m[m], w.sees(m)

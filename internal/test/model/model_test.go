@@ -99,6 +99,28 @@ func dataSticky() config {
 	return c
 }
 
+// pair has two nodes, of which only the given ones vote.
+func pair(c config, name string, voters ...cluster.MemberNo) config {
+	c.name_, c.members, c.sets = name, 2, []lock.VoterSet{{Set: cluster.SetOf(voters...)}}
+	return c
+}
+
+func pairWithOneVote() config  { return pair(sticking(), "a pair with one vote", 2) }
+func pairWithTwoVotes() config { return pair(sticking(), "a pair with two votes", 1, 2) }
+
+func pairWithData() config {
+	c := pair(dataSticky(), "a pair with data", 2)
+	c.epochs, c.gens = 2, 4
+	return c
+}
+
+func pairGetsWitness() config {
+	c := votersAdded()
+	c.name_, c.sticks, c.epochs, c.lag = "a pair gets a witness", 1, 2, 1
+	c.sets[0].Set = cluster.SetOf(2)
+	return c
+}
+
 func dataBump() config {
 	c := data()
 	c.name_, c.bumps, c.bumpTTLs, c.ops, c.reboots = "data and Bump", true, []uint8{1}, 1, false
@@ -145,7 +167,8 @@ func TestNoOrderOfEventsBreaksARule(t *testing.T) {
 		most int
 	}{{base, 8_000_000}, {bumping, 800_000}, {outside, 800_000}, {sticking, 800_000}, {stickingAmongFour, 100_000}, {aStickyUnaware, 800_000}, {stickingAndBumping, 500_000}, {witnessReplaced, 400_000}, {aStale, 500_000},
 		{aPushed, 400_000}, {votersAdded, 800_000}, {holderDemoted, 400_000}, {data, 800_000}, {dataSticky, 500_000}, {dataBump, 800_000},
-		{onFsync, 500_000}, {onFsyncSticky, 250_000}, {threeCopies, 400_000}, {stickyAndLonger, 200_000}, {votersAndLonger, 200_000}} {
+		{onFsync, 500_000}, {onFsyncSticky, 250_000}, {threeCopies, 400_000}, {stickyAndLonger, 200_000}, {votersAndLonger, 200_000},
+		{pairWithOneVote, 200_000}, {pairWithTwoVotes, 200_000}, {pairWithData, 400_000}, {pairGetsWitness, 200_000}} {
 		c := x.in()
 		t.Run(c.name_, func(t *testing.T) {
 			c.most = bound(x.most)

@@ -308,6 +308,7 @@ func (b *bench) holderSteps(w *world, m int) {
 	}
 	if !x.renews() {
 		b.unstickAfterRelease(w, m)
+		b.unstickAfterRestart(w, m)
 		return
 	}
 	if !c.timeless {

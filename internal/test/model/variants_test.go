@@ -20,7 +20,7 @@ import (
 //   - no re-check of the clock after the gate was refreshed: the gate's own code, tested with it. Here a gate is closed by its deadline.
 //   - a missing fsync of the epoch header: a member that was restarted applies the log up to its Join before it accepts anything, which here stands for the same.
 //   - redo of a journal by path: the volume's; its tests replay every suffix.
-//   - the alone flag cleared by replaying the log: a restarted run is not the holder any more and cannot propose Unsticky; the flag is the volume's.
+//   - the alone flag cleared by replaying the log: only a later generation clears it, and a run here starts at its Join.
 //   - nobody grantable after a power loss of all: not a matter of safety. The Grant after a power loss of all is checked by cluster/lock and internal/sandbox/sim.
 
 // variant is the model with one rule broken.

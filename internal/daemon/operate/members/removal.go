@@ -76,7 +76,7 @@ func tooFewVoters(roles state.VoteRoles, removed cluster.MemberNo, nameOf func(c
 	for _, no := range roles.Voters.Without(removed).List() {
 		names = append(names, nameOf(no))
 	}
-	return []string{fmt.Sprintf("without %s, the cluster has only %s and no automatic failover. If %s fails, all services stop. Add a node or a witness to restore high availability",
+	return []string{fmt.Sprintf("without %s, the cluster has only %s and no automatic failover. If %s fails, the cluster has no quorum and cannot start or move services. Add a node or a witness to restore high availability",
 		nameOf(removed), api.Counted(int64(len(names)), "voter"), strings.Join(names, " or "))}
 }
 

@@ -1,0 +1,43 @@
+package decide
+
+import (
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/plan"
+)
+
+// isPair reports whether the cluster has fewer than three voters, none of which is a witness.
+func (c *Core) isPair() bool {
+	return plan.IsPair(&c.st.Group, func(n cluster.MemberNo) bool {
+		m := c.st.Member(n)
+		return m != nil && m.Role == cluster.RoleWitness
+	})
+}
+
+// dependsOnPeer reports whether the failure of the other node of a pair would end this node's lease. A cluster passes through two
+// voters whenever it gets a third, which changes nothing for the service.
+func (c *Core) dependsOnPeer(v *service) bool {
+	if g := &c.st.Group; !c.isPair() || g.Majority(cluster.SetOf(c.self)) {
+		return false
+	}
+	roles := c.st.VoteRoles(nil)
+	return roles.Voters.Len() == 1 || roles.Others == 0 || v.holder.Sticky
+}
+
+// wantsSticky reports whether this node should be able to run a service without a quorum.
+func (c *Core) wantsSticky(v *service) bool {
+	lost, _ := c.witness()
+	return (lost || c.dependsOnPeer(v)) && c.spec(v) != nil && c.spec(v).WitnessLost != "hold"
+}
+
+// stickyText explains the start or the end of the sticky state.
+func (c *Core) stickyText(off bool) string {
+	switch me := c.st.MemberName(c.self); {
+	case c.isPair() && off:
+		return "the service is no longer pinned to " + me
+	case c.isPair():
+		return "the cluster has no witness, so the service is pinned to " + me + ". It keeps running if the other node fails, and does not fail over automatically"
+	case !off:
+		return "the witness is unreachable, so the service stays on its active node and automatic failover is disabled"
+	}
+	return "enough voters are reachable, and automatic failover is enabled"
+}

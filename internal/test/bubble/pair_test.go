@@ -1,0 +1,132 @@
+package bubble_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/test/bubble"
+)
+
+// startPair runs db on b, which has no vote.
+func startPair(w *bubble.World, keys string) (a, b *bubble.Machine) {
+	all := w.Site("paris", "a", "b")
+	a, b = all[0], all[1]
+	a.Apply(dbSpec("volume \"data\" { path = \"$DIR/db\" }\n"+keys, ""))
+	awaitBothInSync(a)
+	bubble.Do(a, api.OpSwitchover, api.MoveRequest{Service: "db", To: "b"})
+	awaitBothInSync(b)
+	return a, b
+}
+
+func awaitBothInSync(m *bubble.Machine) {
+	time.Sleep(3 * time.Second)
+	bubble.Do(m, api.OpWait, api.WaitRequest{Service: "db", For: api.WaitInSync})
+}
+
+func wantFile(w *bubble.World, m *bubble.Machine, want string) {
+	w.Helper()
+	awaitActive(w, m.Name)
+	if got, err := m.ReadFile("$DIR/db/f"); got != want {
+		w.Errorf("%s has %q, want %q: %v", m.Name, got, want, err)
+	}
+}
+
+func TestAPairServesWithoutItsVoter(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b := startPair(w, "")
+		epoch := b.Service("db").Epoch
+		for _, c := range []struct {
+			name          string
+			fault, repair func()
+		}{
+			{"power loss", func() { w.Kill(a) }, a.Start},
+			{"partition", func() { w.Isolate(a) }, w.Heal},
+			{"shutdown", a.Stop, a.Start},
+		} {
+			c.fault()
+			began := time.Now()
+			w.Must(b.WriteFile("$DIR/db/f", c.name))
+			if took := time.Since(began); took > time.Second {
+				w.Errorf("%s: a write took %s", c.name, took)
+			}
+			time.Sleep(5 * time.Second)
+			wantFile(w, b, c.name)
+			if state := b.Service("db").StandbyState; state == "all" || state == "in-sync" {
+				w.Errorf("%s: the standby is shown as %q", c.name, state)
+			}
+			c.repair()
+			awaitBothInSync(b)
+			if db := b.Service("db"); db.Epoch != epoch || db.PinnedTo != "b" || !slices.Equal(db.ProtectionReasons, []string{api.ReasonOneVote}) {
+				w.Fatalf("%s: %+v", c.name, db)
+			}
+		}
+		b.Stop()
+		wantFile(w, a, "shutdown")
+	})
+}
+
+func TestAPairRestartsAProgramWithoutItsVoter(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b := startPair(w, "")
+		w.Kill(a)
+		for range 5 { // more than the restart limit
+			time.Sleep(2 * time.Second)
+			b.Crash("db")
+			time.Sleep(time.Second)
+			awaitActive(w, "b")
+		}
+		w.Must(b.WriteFile("$DIR/db/f", "alone"))
+	})
+}
+
+func TestTheVoterOfAPairHandsOverAtShutdown(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b := startPair(w, "failback = \"automatic\"\nfailback_after = \"30s\"")
+		awaitActive(w, "a")
+		awaitBothInSync(a)
+		a.Stop()
+		time.Sleep(5 * time.Second)
+		w.Must(b.WriteFile("$DIR/db/f", "alone"))
+		wantFile(w, b, "alone")
+	})
+}
+
+func TestARestartedNodeOfAPairWaitsForTheVoter(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b := startPair(w, "")
+		w.Must(b.WriteFile("$DIR/db/f", "replicated"))
+		w.Kill(b)
+		time.Sleep(10 * time.Second)
+		if db := a.Service("db"); w.RunsOn("db") != "" || db.Remedy == nil || !db.Remedy.Is(api.OpForce.Operation) || slices.Contains(db.ProtectionReasons, api.ReasonWitnessLost) {
+			w.Errorf("after the death of b: %+v", db)
+		}
+		bubble.Do(a, api.OpForce, api.ForceRequest{Service: "db", To: "a", AcceptLoss: true, VerifiedOff: []string{"b"}})
+		w.Isolate(b)
+		b.Start()
+		time.Sleep(10 * time.Second)
+		if wantFile(w, a, "replicated"); b.WriteFile("$DIR/db/f", "split brain") == nil {
+			w.Error("b accepts writes")
+		}
+		w.Heal()
+		awaitBothInSync(a)
+	})
+}
+
+func TestAPairGainsAndLosesAWitness(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b := startPair(w, "")
+		w.Join("w", bubble.Do(a, api.OpTokenCreate, api.TokenRequest{Role: "witness"}).Token)
+		awaitProtected(w, a)
+		w.Kill(b)
+		awaitActive(w, "a")
+		b.Start()
+		awaitProtected(w, a)
+		bubble.Do(a, api.OpMemberRemove, api.MemberRequest{Name: "w"})
+		time.Sleep(10 * time.Second)
+		w.Kill(b)
+		time.Sleep(5 * time.Second)
+		w.Must(a.WriteFile("$DIR/db/f", "alone"))
+	})
+}
