@@ -122,6 +122,7 @@ type data struct {
 	outlastsHang      bool            // disk-failed is active only because of a hang, and the service has stayed
 
 	reporting, unsticking bool          // a proposal of Remount or Sticky is pending
+	yielded               cluster.Epoch // the Grant of a tenure that was ended so that another node takes over
 	suspectIn             cluster.Epoch // the Grant of a tenure that a disk fault has ended, while the failover needs approval
 }
 

@@ -114,8 +114,9 @@ func (c *Core) tendCleanup(v *service) {
 // unreachable. Otherwise, a later takeover would power off a healthy machine. No Release is sent, because the leader could answer it with a
 // Grant to this node, which would make it unclean again.
 func (c *Core) onExiting() {
+	_, _, _, quorum := c.Quorum()
 	for _, v := range c.svcs {
-		if l := &c.rec(v).Lock; l.Required && !l.Sticky && v.holder.Phase == lease.Serving && (v.order == nil || v.stopsForShutdown()) && !v.closing {
+		if l := &c.rec(v).Lock; l.Required && (!l.Sticky || quorum) && v.holder.Phase == lease.Serving && (v.order == nil || v.stopsForShutdown()) && !v.closing {
 			v.cleanup.exiting = true
 			if v.order == nil {
 				c.stopForShutdown(v)

@@ -107,7 +107,17 @@ func TestAttemptsTogetherLeaveAQuorum(t *testing.T) {
 }
 
 func TestADaemonReportsItsCleanupBeforeItExits(t *testing.T) {
+	wantCleanupAtExit(t, serve(t).withFence(cluster.FenceRequired))
+}
+
+func TestAPinnedNodeReportsItsCleanupBeforeItExits(t *testing.T) {
 	k := serve(t).withFence(cluster.FenceRequired)
+	k.pass(100*time.Millisecond, b, w)
+	k.pin()
+	wantCleanupAtExit(t, k)
+}
+
+func wantCleanupAtExit(t *testing.T, k *bench) {
 	if k.step(ShuttingDown{}); k.c.OwesCleanup() {
 		t.Fatal("a cleanup is due while the service runs")
 	}

@@ -198,7 +198,7 @@ func (c *Core) overdue(v *service) {
 
 // successor is who can take a service at once that cannot go on here; nil: nobody, or nobody may.
 func (c *Core) successor(v *service) *plan.Member {
-	if f := c.facts(v); f.Spec != nil && !f.Lock.Held && !f.Paused && !f.Lock.Sticky {
+	if f := c.facts(v); f.Spec != nil && !f.Lock.Held && !f.Paused && (!f.Lock.Sticky || c.mayUnstick(v)) {
 		return c.view().Successor(f)
 	}
 	return nil
@@ -208,6 +208,9 @@ func (c *Core) successor(v *service) *plan.Member {
 // If the failover needs approval, the Release names nobody, so that the leader waits for it.
 func (c *Core) failOver(v *service, why string, to *plan.Member) {
 	c.end(v, why, false)
+	if to != nil {
+		v.data.yielded = v.grant
+	}
 	if v.releasing != nil && to != nil && !c.view().NeedsApproval(c.facts(v)) {
 		v.releasing.To, v.releasing.What, v.releasing.By = to.No, "failover", "policy"
 	}

@@ -74,6 +74,10 @@ func (c *Core) unstickForStandby(v *service) {
 		return
 	case rebooted, r != cluster.ReplicaOpen && r != cluster.ReplicaClosed:
 		why = " cannot resume the service from its replica, so an in-sync standby may take over"
+	case v.data.yielded != 0 && v.data.yielded == v.grant:
+		why = " has given up the service after a failure, so a standby may take over"
+	case c.view().Unwanted(c.facts(v)) != "":
+		why = " may not run the service any more, so a standby may take over"
 	default:
 		if _, back := c.witness(); !back || !c.displaced(v) {
 			return

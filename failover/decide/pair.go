@@ -29,6 +29,12 @@ func (c *Core) wantsSticky(v *service) bool {
 	return (lost || c.dependsOnPeer(v)) && c.spec(v) != nil && c.spec(v).WitnessLost != "hold"
 }
 
+// mayUnstick reports whether the holder could end the sticky state now, and leave its standbys in sync.
+func (c *Core) mayUnstick(v *service) bool {
+	_, _, _, quorum := c.Quorum()
+	return quorum && v.data.alone == 0
+}
+
 // stickyText explains the start or the end of the sticky state.
 func (c *Core) stickyText(off bool) string {
 	switch me := c.st.MemberName(c.self); {

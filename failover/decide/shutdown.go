@@ -98,6 +98,8 @@ func (c *Core) tendShutdown() {
 			stopping = true
 		case v.cleanup.exiting && (v.drained == 0 || v.order.flush.failed):
 			c.end(v, "it could not be stopped gracefully for a shutdown", false)
+		case v.cleanup.exiting && c.rec(v).Lock.Sticky:
+			c.end(v, "it was stopped for a shutdown", false)
 		case v.cleanup.exiting:
 			c.goOn(v) // the cleanup starts when the tenure has ended
 		case !mustStop && !c.shutdown.leaving():

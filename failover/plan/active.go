@@ -50,18 +50,10 @@ func (v *View) Leave(s *Service, a Active) (to *Member, kind, why string) {
 			return to, "failover", a.Unreached
 		}
 	}
-	switch {
-	case !slices.Contains(s.Spec.Nodes, self.Name):
+	switch why := v.Unwanted(s); {
+	case why != "":
 		if to := v.other(s.unstuck()); to != nil {
-			return to, "drain", self.Name + " was removed from the service's node list"
-		}
-	case self.Drained:
-		if to := v.other(s.unstuck()); to != nil {
-			return to, "drain", self.Name + " is drained"
-		}
-	case s.Avoids.Has(self.No):
-		if to := v.other(s.unstuck()); to != nil {
-			return to, "drain", s.Name + " is set to avoid " + self.Name
+			return to, "drain", why
 		}
 	case s.Spec.Failback == "automatic" && len(s.Spec.Nodes) > 0 && s.Spec.Nodes[0] != self.Name:
 		pref := v.byName(s.Spec.Nodes[0])
@@ -76,6 +68,20 @@ func (v *View) Leave(s *Service, a Active) (to *Member, kind, why string) {
 		}
 	}
 	return nil, "", ""
+}
+
+// Unwanted returns why an operator has ruled this node out for a service, or "".
+func (v *View) Unwanted(s *Service) string {
+	switch self := v.Member(v.Self); {
+	case self == nil || s.Spec == nil:
+	case !slices.Contains(s.Spec.Nodes, self.Name):
+		return self.Name + " was removed from the service's node list"
+	case self.Drained:
+		return self.Name + " is drained"
+	case s.Avoids.Has(self.No):
+		return s.Name + " is set to avoid " + self.Name
+	}
+	return ""
 }
 
 // unstuck is the service as it is when the active gives it up itself: before its Release it ends the state in which nobody else may take it, because the
@@ -108,7 +114,7 @@ func (v *View) other(s *Service) *Member {
 }
 
 // Successor is the best other node that can take over at once from an active that cannot go on.
-func (v *View) Successor(s *Service) *Member { return v.other(s) }
+func (v *View) Successor(s *Service) *Member { return v.other(s.unstuck()) }
 
 // Switchover checks an operator's order to move the service to a named node, or to the best one, and answers where it goes.
 func (v *View) Switchover(s *Service, to string) (*Member, *Refusal) {

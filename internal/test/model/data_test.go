@@ -91,7 +91,7 @@ func (b *bench) followData(w *world, m int) {
 	if x.data.waitGen != r.gen {
 		x.data.wait, x.data.waitGen = 0, 0
 	}
-	if x.data.alone != 0 && r.gen > x.data.alone && (!r.sticky || r.inSync == 1<<m) {
+	if x.data.alone != 0 && r.gen > x.data.alone && (!r.sticky || r.inSync == 1<<m || b.c.code.clearsAloneEarly) {
 		x.data.alone = 0
 	}
 }

@@ -64,6 +64,7 @@ type faults struct {
 	oldAccepts       bool // counts what a standby accepted before it was resynchronised
 	noStreamEpoch    bool // the standby accepts frames of any epoch
 	visibleEarly     bool // bytes can be read before they are replicated
+	clearsAloneEarly bool // any later generation clears the flag, although a standby is still in sync
 	aloneNotCarried  bool // Unsticky does not say that the active was alone
 	acceptsPromised  bool // the standby accepts frames of an epoch that it has promised (not a fault, see TestFramesOfAPromisedEpoch)
 	syncAlone        bool // a Sync is answered when the own disk has everything

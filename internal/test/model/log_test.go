@@ -22,7 +22,7 @@ func (b *bench) stickySteps(w *world, m int) {
 		})
 		return
 	}
-	if !r.sticky && w.sticks < c.sticks {
+	if (!r.sticky || x.unstuck == r.gen) && w.sticks < c.sticks {
 		b.try(w, action{k: doStick, a: u}, func(n *world) bool {
 			n.m[m].sticking = true
 			n.on = [2]uint8{r.epoch, r.gen}

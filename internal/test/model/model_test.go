@@ -114,6 +114,13 @@ func pairWithData() config {
 	return c
 }
 
+// pairSticksTwice lets a holder propose Sticky again after the proposal of its end has timed out.
+func pairSticksTwice() config {
+	c := pairWithData()
+	c.name_, c.sticks, c.gens, c.crashes, c.prompt = "a pair that sticks twice", 2, 5, 0, cluster.SetOf(2)
+	return c
+}
+
 func pairGetsWitness() config {
 	c := votersAdded()
 	c.name_, c.sticks, c.epochs, c.lag = "a pair gets a witness", 1, 2, 1
@@ -168,7 +175,7 @@ func TestNoOrderOfEventsBreaksARule(t *testing.T) {
 	}{{base, 8_000_000}, {bumping, 800_000}, {outside, 800_000}, {sticking, 800_000}, {stickingAmongFour, 100_000}, {aStickyUnaware, 800_000}, {stickingAndBumping, 500_000}, {witnessReplaced, 400_000}, {aStale, 500_000},
 		{aPushed, 400_000}, {votersAdded, 800_000}, {holderDemoted, 400_000}, {data, 800_000}, {dataSticky, 500_000}, {dataBump, 800_000},
 		{onFsync, 500_000}, {onFsyncSticky, 250_000}, {threeCopies, 400_000}, {stickyAndLonger, 200_000}, {votersAndLonger, 200_000},
-		{pairWithOneVote, 200_000}, {pairWithTwoVotes, 200_000}, {pairWithData, 400_000}, {pairGetsWitness, 200_000}} {
+		{pairWithOneVote, 200_000}, {pairWithTwoVotes, 200_000}, {pairWithData, 400_000}, {pairSticksTwice, 200_000}, {pairGetsWitness, 200_000}} {
 		c := x.in()
 		t.Run(c.name_, func(t *testing.T) {
 			c.most = bound(x.most)

@@ -165,6 +165,7 @@ var dataVariants = []variant{
 	{"Unsticky that does not say that the active was alone", aVolumeAndSticky, func(c *config) { c.code.aloneNotCarried = true }, ""},
 	{"Unsticky by a released holder that was alone", aVolumeAndSticky, func(c *config) { c.code.unstickThoughAlone = true }, ""},
 	{"Unsticky by a later run that ignores the flag", pairWithData, func(c *config) { c.code.restartForgetsAlone = true }, ""},
+	{"the flag cleared while a standby is still in sync", pairSticksTwice, func(c *config) { c.code.clearsAloneEarly = true }, ""},
 	{"alone after the end of sticky was proposed", aVolumeAndSticky, func(c *config) {
 		c.code.stick = func(h *lease.Holder, now cluster.Instant, on bool) { h.Stick(now, true) }
 	}, ""},
