@@ -57,7 +57,10 @@ const (
 	allHosts   = theTwin | allMembers
 )
 
-const quorumLost = "Loss of quorum"
+const (
+	quorumLost = "Loss of quorum"
+	coldStart  = "Cold start without a replica"
+)
 
 // mishapShell has the functions that scripts can use. twinRig.sh and target.run set the variables.
 const mishapShell = `
@@ -122,6 +125,8 @@ END
 		proof: "test -e /run/leaked", undo: "kill $(</run/victim) || true"}},
 	{name: "pair-standby-loses-power", layout: twoNodes, on: theStandby, lasts: 10, outside: cutPower},
 	{name: "pair-partitioned", layout: twoNodes, on: theStandby, lasts: 10, outside: silence},
+	{name: "pair-data-disk-stalls", layout: twoNodes, on: serving, lasts: 10, outside: stallDataDisk},
+	{name: "pair-daemon-restarted", layout: twoNodes, on: theActive, host: restartDaemon},
 	{name: "pair-active-loses-power", layout: twoNodes, on: serving, lasts: 3, outside: cutPower},
 }
 
@@ -229,6 +234,7 @@ var everydayMishaps = []mishap{
 	{name: "standby-disk-full", on: theStandby, lasts: 8, host: fill("/var/lib")},
 	{name: "standby-disk-stalls", on: theStandby, lasts: 10, outside: stallDataDisk},
 	{name: "witness-loses-power", on: theWitness, lasts: 7, noRestart: true, outside: cutPower},
+	{name: "standby-boots-late", on: allHosts, lasts: 10, exception: coldStart, outside: delayStandbyBoot},
 	{name: "all-paused", on: allHosts, lasts: 3, outside: pauseMachines},
 }
 
@@ -336,11 +342,24 @@ func pauseMachines(t *testing.T, r *twinRig, ms []*Machine, d time.Duration) {
 }
 
 func cutPower(t *testing.T, r *twinRig, ms []*Machine, d time.Duration) {
+	powerOff(t, r, ms, d)
+	bootAll(t, ms)
+}
+
+// delayStandbyBoot cuts the power of all hosts, and boots the standby d after the others.
+func delayStandbyBoot(t *testing.T, r *twinRig, ms []*Machine, d time.Duration) {
+	standby := r.hosts(theStandby, r.programs[0])[0].container
+	powerOff(t, r, ms, r.second)
+	bootAll(t, slices.DeleteFunc(ms, func(m *Machine) bool { return m == standby }))
+	time.Sleep(d)
+	bootAll(t, []*Machine{standby})
+}
+
+func powerOff(t *testing.T, r *twinRig, ms []*Machine, d time.Duration) {
 	disconnect(t, r, ms, d, func(m *Machine) { // without waiting, so that all machines fail together
 		m.Cut()
 		require(t, os.WriteFile(m.group.Path()+"/cgroup.kill", []byte("1"), 0))
 	}, (*Machine).Die)
-	bootAll(t, ms)
 }
 
 // stallDataDisk blocks all writes. Its shell outlives an interrupted test, because a blocked writer cannot be killed.

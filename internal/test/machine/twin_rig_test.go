@@ -324,8 +324,6 @@ func (r *twinRig) reset() error {
 	home, wait := r.active(r.programs[0]), "hanode wait $service --for in-sync --timeout 20s"
 	if len(r.witnesses) == 0 {
 		home = r.b // the harder case, because a created the cluster
-		// A pair never reaches the state in-sync. The plan is accepted when the standby is ready.
-		wait = "hanode switchover $service --plan --skip-verify"
 	}
 	return concurrently(r.programs, func(p *twinProgram) error {
 		err := r.retry(60, func() error {
