@@ -61,8 +61,9 @@ func (o *memberOrder) cmd(e *env, short, long string) *cobra.Command {
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			o.req.Name = args[0]
 			return e.carryOut(ctx, order{flags: o.orderFlags, what: o.what + " " + args[0],
-				command: "hanode member " + o.verb + " " + args[0] + o.given("advertise", "link", "reached-at", "by", "allow-down", "skip-verify"),
-				next:    []string{firstOf(o.next, "hanode member list")}, do: send(e, o.which, &o.req)})
+				command: "hanode member " + o.verb + " " + args[0] + o.given("advertise", "link", "reached-at", "by", "allow-down", "skip-verify", "i-have-verified-off"),
+				next:    []string{firstOf(o.next, "hanode member list")}, do: send(e, o.which, &o.req),
+				words: func(p *api.Plan) []string { return declareOff(p, &o.req.VerifiedOff) }})
 		}),
 	}
 	o.register(cmd, o.timeout)
@@ -73,6 +74,7 @@ func (o *memberOrder) cmd(e *env, short, long string) *cobra.Command {
 // registerRemoval is for the commands that take a member's replicas out of the cluster.
 func (o *memberOrder) registerRemoval(cmd *cobra.Command) {
 	o.registerDiscard(cmd)
+	cmd.Flags().StringSliceVar((*[]string)(&o.req.VerifiedOff), "i-have-verified-off", nil, "the member's name, if it is powered off; required if a service is pinned to it")
 	cmd.Flags().BoolVar(&o.req.Force, "force", false, "no effect; kept for compatibility (use --discard to give up data)")
 }
 

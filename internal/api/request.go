@@ -187,6 +187,8 @@ type MemberRequest struct {
 	AllowDown bool         `json:"allow_down" doc:"Drain only: stop the services that cannot run on another node."`
 
 	ReachedAt []string `json:"reached_at,omitempty" doc:"Set only: the public addresses for 'advertise' and 'links' behind NAT. An empty string means none, and an empty list means no change."`
+
+	VerifiedOff List[string] `json:"verified_off,omitempty" doc:"Remove and replace only: the member's name, if you have verified that it is powered off."`
 }
 
 // Leadership says who leads the group and since when.

@@ -63,7 +63,7 @@ func custom() map[string]Action {
 
 		"drain":   {"Drain", "member drain {member}", send(api.OpDrain, Call.member)},
 		"undrain": {"Undrain", "member undrain {member}", send(api.OpUndrain, Call.member)},
-		"remove":  {"Remove", "member remove {member}", send(api.OpMemberRemove, Call.member)},
+		"remove":  {"Remove", "member remove {member} --i-have-verified-off {off}", send(api.OpMemberRemove, Call.member)},
 		"lead":    {"Make leader", "leader --to {member}", send(api.OpTransferLeader, Call.leader)},
 
 		"verify":     {"Verify", "volume verify {service} --node {node}", onVolume(api.VolumeVerify)},

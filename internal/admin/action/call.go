@@ -115,7 +115,7 @@ func (c Call) ackIncident() api.IncidentAckRequest {
 }
 
 func (c Call) member() api.MemberRequest {
-	return api.MemberRequest{Order: c.Order, Name: c.Get("member")}
+	return api.MemberRequest{Order: c.Order, Name: c.Get("member"), VerifiedOff: c.Values["off"]}
 }
 
 func (c Call) leader() api.LeaderRequest {

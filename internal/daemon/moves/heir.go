@@ -101,7 +101,7 @@ func (m *SiteMove) unfedHeir(service string, all survey.Views, asked time.Time, 
 	}
 	if l := s.Lock; l.Sticky && l.LastActive != "" && !l.LastActiveUp {
 		return nil, m.refuse(l.LastActive+" is unreachable and may still be running the service without the witness",
-			fmt.Sprintf("start %s, or power it off and run %s", l.LastActive, api.OpMemberRemove.Command(api.MemberRequest{Name: l.LastActive})))
+			fmt.Sprintf("start %s, or power it off and run %s", l.LastActive, api.OpMemberRemove.Command(api.MemberRequest{Name: l.LastActive, VerifiedOff: []string{l.LastActive}})))
 	}
 	usable := slices.DeleteFunc(all.UsableSpares(s), func(k *api.SiteCopy) bool { return only != "" && k.Node != only })
 	k := all.Best(s, usable)

@@ -2,6 +2,7 @@ package bubble_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -128,5 +129,55 @@ func TestAPairGainsAndLosesAWitness(t *testing.T) {
 		w.Kill(b)
 		time.Sleep(5 * time.Second)
 		w.Must(a.WriteFile("$DIR/db/f", "alone"))
+	})
+}
+
+func TestAPinnedNodeThatMayNotResumeLetsTheStandbyTakeOver(t *testing.T) {
+	for name, exclude := range map[string]func(a *bubble.Machine){
+		"avoided": func(a *bubble.Machine) {
+			bubble.Try(a, api.OpService, api.ServiceRequest{Action: api.ActionAvoid, Service: "db", Node: "b"}) // its wait for the move times out
+		},
+		"unlisted": func(a *bubble.Machine) { a.Apply(strings.Replace(dbSpec("", ""), `"a", "b"`, `"a"`, 1)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Run(t, func(w *bubble.World) {
+				a, b := startPairWithoutData(w)
+				w.Kill(b)
+				time.Sleep(3 * time.Second)
+				exclude(a)
+				b.Start()
+				awaitActive(w, "a")
+			})
+		})
+	}
+}
+
+func startPairWithoutData(w *bubble.World) (a, b *bubble.Machine) {
+	all := w.Site("paris", "a", "b")
+	a, b = all[0], all[1]
+	a.Apply(dbSpec("", ""))
+	time.Sleep(3 * time.Second)
+	bubble.Do(a, api.OpSwitchover, api.MoveRequest{Service: "db", To: "b"})
+	w.Until("db is pinned", func() bool { return b.Service("db").PinnedTo == "b" })
+	return a, b
+}
+
+func TestAnUnreachablePinnedNodeIsRemovedOnlyIfItIsOff(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b := startPairWithoutData(w)
+		w.Isolate(b)
+		time.Sleep(5 * time.Second)
+		bubble.Try(a, api.OpService, api.ServiceRequest{Action: api.ActionStop, Service: "db"})
+		mentions(w, w.RunsOn("db"), "b")
+		request := api.MemberRequest{Name: "b"}
+		_, remove := bubble.Try(a, api.OpMemberRemove, request)
+		_, replace := bubble.Try(a, api.OpMemberReplace, request)
+		_, token := bubble.Try(a, api.OpTokenCreate, api.TokenRequest{Role: "node", Replace: "b"})
+		for _, err := range []error{remove, replace, token} {
+			mentions(w, err, "may still be running db", "--i-have-verified-off=b")
+		}
+		w.Kill(b)
+		request.VerifiedOff = bubble.Do(a, api.OpMemberRemove, api.MemberRequest{Order: api.Order{Plan: true}, Name: "b"}).Plan.VerifiedOff
+		bubble.Do(a, api.OpMemberRemove, request)
 	})
 }

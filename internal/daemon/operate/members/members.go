@@ -85,13 +85,13 @@ func (b *Handlers) MemberRemove(ctx context.Context, r api.MemberRequest, _ api.
 		return nil, err
 	}
 	removal := b.assessRemoval(ctx, "removal", r.Name)
-	if err := removal.Check(r.Order); err != nil {
+	if err := removal.admit(api.OpMemberRemove, r); err != nil {
 		return nil, err
 	}
 	warnings := slices.Concat(b.votesLeft(r.Name), removal.warnings, b.stillNamed(r.Name))
 	if r.Plan {
 		plan := &api.Plan{Order: "removal of " + r.Name, Steps: []api.Step{{N: 1, Of: 1, Text: "remove " + r.Name + " from the cluster"}}, Warnings: warnings}
-		return &api.Outcome{Plan: b.Commits.Based(removal.Fill(plan, r.Order))}, nil
+		return &api.Outcome{Plan: b.Commits.Based(removal.describe(plan, r))}, nil
 	}
 	return b.Commits.CommitOne(ctx, r.Order, "member-remove", "remove "+r.Name, r.Name+" was removed from the cluster by "+r.Who+removal.Discarded(),
 		strings.Join(append([]string{r.Name + " was removed"}, warnings...), ". Note: "), &state.Command{MemberRemove: &state.MemberRemove{Name: r.Name}})
@@ -110,7 +110,7 @@ func (b *Handlers) MemberReplace(ctx context.Context, r api.MemberRequest, _ api
 		return nil, err
 	}
 	removal := b.assessRemoval(ctx, "replacement", r.Name)
-	if err := removal.Check(r.Order); err != nil {
+	if err := removal.admit(api.OpMemberReplace, r); err != nil {
 		return nil, err
 	}
 	text := "join the new " + role + " with this token; it replaces " + r.Name
@@ -123,7 +123,7 @@ func (b *Handlers) MemberReplace(ctx context.Context, r api.MemberRequest, _ api
 			{N: 1, Of: 3, Text: "create a token for the new " + role, Who: []string{b.Self}},
 			{N: 2, Of: 3, Text: "join the new member with the token (manual step)"},
 			{N: 3, Of: 3, Text: "remove the old " + r.Name + " from the voters"}}}
-		return &api.Outcome{Plan: b.Commits.Based(removal.Fill(plan, r.Order))}, nil
+		return &api.Outcome{Plan: b.Commits.Based(removal.describe(plan, r))}, nil
 	}
 	r.Reason = strings.TrimPrefix(r.Reason+removal.Discarded(), "; ")
 	t, err := b.makeToken(ctx, api.TokenRequest{Order: r.Order, Role: role, Replace: r.Name})
@@ -196,7 +196,7 @@ func (b *Handlers) TokenCreate(ctx context.Context, r api.TokenRequest) (*api.To
 	if r.Replace != "" {
 		removal := b.assessRemoval(ctx, "replacement", r.Replace)
 		removal.Command = api.OpMemberReplace.Command(api.MemberRequest{Name: r.Replace}).String()
-		if err := removal.Check(api.Order{Discard: r.Discard}); err != nil {
+		if err := removal.admit(api.OpMemberReplace, api.MemberRequest{Order: api.Order{Discard: r.Discard}, Name: r.Replace}); err != nil {
 			return nil, err
 		}
 	}
