@@ -163,6 +163,22 @@ func shrunk(t *testing.T, size string) *Tree {
 	return tr
 }
 
+func TestAFullDiskAcceptsAnAppendWithinTheLastBlock(t *testing.T) {
+	tr := shrunk(t, "12m")
+	apply(t, tr, newFile(2, 1, "log"))
+	apply(t, tr, replication.Op{Kind: replication.Write, ID: 2, Data: make([]byte, 100)})
+	if err := os.WriteFile(filepath.Join(tr.dir, "../filler"), make([]byte, 12<<20), 0o600); !errors.Is(err, unix.ENOSPC) {
+		t.Fatal(err)
+	}
+	must(t, tr.room.refresh(tr))
+	op := replication.Op{Kind: replication.Write, ID: 2, Off: 100, Data: make([]byte, os.Getpagesize()-100)}
+	must(t, tr.Reserve(&op))
+	apply(t, tr, op)
+	if op.Off++; !errors.Is(tr.Reserve(&op), unix.ENOSPC) {
+		t.Error("a write into the next block was accepted")
+	}
+}
+
 // Whatever Reserve agrees to can be applied; what does not fit is refused before it is applied; and a full disk can be emptied.
 func TestAFullDiskRefusesBeforeAnythingIsReplicated(t *testing.T) {
 	tr := shrunk(t, "12m")

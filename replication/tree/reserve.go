@@ -138,8 +138,8 @@ func (t *Tree) reserveBytes(id FileID, off, length int64) error {
 
 // allocated says whether the range has blocks already, as far as the file system tells.
 func (t *Tree) allocated(fd int, off, length int64) bool {
-	hole, err := unix.Seek(fd, off, unix.SEEK_HOLE)
-	return err == nil && hole >= off+length
+	hole, err := unix.Seek(fd, blockFloor(off), unix.SEEK_HOLE)
+	return err == nil && blockCeil(hole) >= off+length // the end of the file counts as a hole, even inside a block
 }
 
 func (t *Tree) reserveFallocate(op *replication.Op) error {

@@ -81,7 +81,7 @@ func (v *FS) commitInTurn(n *node, op *replication.Op) (tree.Applied, error) {
 		return tree.Applied{}, syscall.Errno(st)
 	}
 	op.Volume, op.Time = v.cfg.Index, v.clock.Now()
-	if err := v.tree.Reserve(op); err != nil {
+	if err := v.reserve(op); err != nil {
 		return tree.Applied{}, err
 	}
 	start := time.Now()

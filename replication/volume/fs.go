@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication"
@@ -355,7 +356,7 @@ func (v *FS) commitFreeing(op *replication.Op, freed int64) (a tree.Applied, err
 	if op.Time == 0 {
 		op.Time = v.clock.Now()
 	}
-	if err := v.tree.Reserve(op); err != nil {
+	if err := v.reserve(op); err != nil {
 		return a, err
 	}
 	start := time.Now()
@@ -372,33 +373,54 @@ func (v *FS) commitFreeing(op *replication.Op, freed int64) (a tree.Applied, err
 
 // applyCall is a reusable closure for Config.Disk and Config.Bulk. A new one would cost two allocations per operation.
 type applyCall struct {
-	run    func() error
-	fs     *FS
-	op     *replication.Op
-	ticket Ticket
-	result tree.Applied
+	run, reserve func() error
+	fs           *FS
+	op           *replication.Op
+	ticket       Ticket
+	result       tree.Applied
 }
 
 var applyCalls = sync.Pool{New: func() any {
 	c := new(applyCall)
 	c.run = func() (err error) { c.result, err = c.fs.tree.ApplyRecord(c.op, c.ticket); return err }
+	c.reserve = func() error { return c.fs.tree.Reserve(c.op) }
 	return c
 }}
+
+func (c *applyCall) release() {
+	*c = applyCall{run: c.run, reserve: c.reserve}
+	applyCalls.Put(c)
+}
+
+// onDisk runs a call that a hung disk would block. bulk is how many bytes it frees or allocates.
+func (v *FS) onDisk(bulk int64, f func() error) error {
+	switch {
+	case bulk > 0 && v.cfg.Bulk != nil:
+		return v.cfg.Bulk(bulk, f)
+	case v.cfg.Disk != nil:
+		return v.cfg.Disk(f)
+	}
+	return f()
+}
+
+// reserve checks that an operation fits on the disk, which may involve writing to it.
+func (v *FS) reserve(op *replication.Op) error {
+	call := applyCalls.Get().(*applyCall)
+	defer call.release()
+	call.fs, call.op = v, op
+	if op.Kind == replication.Fallocate && op.Flags&unix.FALLOC_FL_PUNCH_HOLE == 0 {
+		return v.onDisk(op.Len, call.reserve)
+	}
+	return v.onDisk(0, call.reserve)
+}
 
 // apply brings an operation that the log has let go into the tree. bulk is how many bytes it frees or allots.
 func (v *FS) apply(op *replication.Op, t Ticket, bulk int64) (a tree.Applied, err error) {
 	call := applyCalls.Get().(*applyCall)
 	call.fs, call.op, call.ticket = v, op, t
-	switch {
-	case bulk > 0 && v.cfg.Bulk != nil:
-		err = v.cfg.Bulk(bulk, call.run)
-	case v.cfg.Disk != nil:
-		err = v.cfg.Disk(call.run)
-	default:
-		err = call.run()
-	}
-	a, *call = call.result, applyCall{run: call.run}
-	applyCalls.Put(call)
+	err = v.onDisk(bulk, call.run)
+	a = call.result
+	call.release()
 	v.log.Done(t, err)
 	if err != nil {
 		// The others have it and we do not: our disk has failed. The log's owner was told.
