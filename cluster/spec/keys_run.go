@@ -197,7 +197,7 @@ func onFailureKeys(class Class) []Key {
 			Level: 3, Scope: PerBlock, field: at(func(o *O) any { return &o.Restarts })},
 		{Name: "within", Type: Duration, Default: 10 * time.Minute, Min: 1000 * ms, Max: 30 * day, Class: class, Doc: "Time window in which restarts are counted.",
 			Level: 3, Scope: PerBlock, field: at(func(o *O) any { return &o.Within })},
-		{Name: "backoff", Type: Duration, Default: time.Second, Max: hour, Class: class, Doc: "Delay before the first restart. It doubles with each further restart, up to 30s.",
+		{Name: "backoff", Type: Duration, Default: time.Second, Max: hour, Class: class, Doc: "Minimum delay before a restart. It doubles with each further restart, up to 30s, less the time for which the program ran.",
 			Level: 3, Scope: PerBlock, field: at(func(o *O) any { return &o.Backoff })},
 		{Name: "then", Type: Word, Default: "failover", Values: []string{"failover", "stop", "ignore"}, Class: class, Doc: "What to do when the restart limit is reached.",
 			Level: 3, Scope: PerBlock, field: at(func(o *O) any { return &o.Then })},

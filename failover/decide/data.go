@@ -19,9 +19,9 @@ import (
 
 // How long a follower may keep operations waiting, or be away from the stream, while its beats go on.
 const (
-	slowStream = 200 * time.Millisecond // alarm
-	lostStream = 2 * time.Second        // Degrade
-	calmStream = 5 * time.Second        // without a slow operation, until the alarm ends
+	slowStream = 200 * time.Millisecond  // alarm
+	lostStream = 1700 * time.Millisecond // Degrade, so that writes continue within 2 s
+	calmStream = 5 * time.Second         // without a slow operation, until the alarm ends
 )
 
 // Facts is what the log says of a service's data, for its volume server and for whoever starts it.

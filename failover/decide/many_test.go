@@ -84,6 +84,13 @@ func TestAServiceThatCannotStartBeginsAnewLessAndLessOftenUntilSomebodyClearsIt(
 	if got, want := fmt.Sprint(pauses), "[1s 2s 4s 8s 8s 8s]"; got != want {
 		t.Errorf("it begins anew after %s, want %s", got, want)
 	}
+	for range 200 {
+		k.now += 50 * ms
+		k.ack(w, 1)
+	}
+	if fail(); k.c.pause(k.c.svcs[0]) != againFirst {
+		t.Errorf("after running for 10 s, it waits %v", k.c.pause(k.c.svcs[0]))
+	}
 	for _, want := range []string{"clear", "run"} {
 		fail()
 		if r := find[Restart](k.apply(&state.Command{Desired: &state.Desired{Service: "web", Want: want}})); r == nil || !r.Ordered {

@@ -10,6 +10,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/failover/plan"
+	"github.com/hanode/hanode/failover/remedy"
 )
 
 // onOrder begins a planned move, or refuses it.
@@ -326,7 +327,7 @@ const (
 
 // pause is how long a service that was given up waits before it begins anew here.
 func (c *Core) pause(v *service) time.Duration {
-	d, others := min(againFirst<<min(v.again, 8), againMost), 0
+	d, others := remedy.Pause(againFirst, againMost, v.again, v.gaveAt.Sub(v.begun)), 0
 	if plan.KeepsOwnState(c.spec(v)) { // a standby needs a round of heartbeats to report WasReady
 		d = max(d, 3*c.timing.Renew)
 	}

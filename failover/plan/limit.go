@@ -39,11 +39,14 @@ func (v *View) prefersHolder(s *Service) bool {
 	return s.Interrupted || v.Spent(s) && !v.Silent(h.No) && s.Since >= firstRetry // a node that keeps losing its lease is not healthy
 }
 
-// resumesAtOnce reports whether the holder has stopped the service, and could start it again without waiting.
-func (v *View) resumesAtOnce(s *Service) bool {
+// resumesAtOnce reports whether the holder has stopped the service, and could start it again without waiting. Its health matters only if
+// the other candidate, which may be nil, is healthier.
+func (v *View) resumesAtOnce(s *Service, other *Member) bool {
 	h := v.Member(s.Lock.Holder.Node)
-	_, reported := s.Reports[h.No]
-	return s.Released && reported && v.mayReturn(s) && v.awaitsReplica(s, h) == ""
+	report, reported := s.Reports[h.No]
+	whyNot, _ := v.rank(s, h, h.Name, 0)
+	noWorse := !report.Unhealthy || other != nil && s.Reports[other.No].Unhealthy
+	return s.Released && reported && whyNot == "" && noWorse && v.awaitsReplica(s, h) == ""
 }
 
 // resumesWhilePaused reports whether a paused service may start again on its last node. During a pause, an operator may be running

@@ -224,7 +224,7 @@ func (v *View) Decide(s *Service) Verdict {
 	to, whyNot := v.choose(s)
 	prefersHolder := automatic && !planned && v.prefersHolder(s)
 	switch {
-	case s.hasRun() && !planned && (v.asks(s) != "" || s.Paused && !s.Approved), prefersHolder && v.resumesAtOnce(s):
+	case s.hasRun() && !planned && (v.asks(s) != "" || s.Paused && !s.Approved), prefersHolder && v.resumesAtOnce(s, to):
 		to, whyNot = holder, nil
 	case to == nil:
 		return v.noCandidate(s, whyNot)

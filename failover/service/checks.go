@@ -303,7 +303,7 @@ func (s *Runner) restartOrFail(why string, f cluster.OnFailure) {
 		return // one is under way
 	}
 	n := len(late)
-	wait := min(f.Backoff<<min(n, 20), max(f.BackoffMax, f.Backoff))
+	wait := remedy.Pause(f.Backoff, max(f.BackoffMax, f.Backoff), n, 0) // counted from the last restart
 	again := n < f.Restarts
 	if again && n > 0 && now.Sub(late[n-1]) < wait {
 		s.mu.Unlock()

@@ -5,15 +5,18 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/remedy"
 )
 
 // restartLog is the pure core: exits and their times in, decisions out. It has no clock and starts nothing.
 //
-// Rule: at most Restarts restarts within Within; the n-th of them waits Backoff x 2^(n-1), at most BackoffMax. A restart
+// Rule: at most Restarts restarts within Within; each waits for remedy.Pause. A restart
 // that is older than Within is forgotten, and with it its share of the waiting.
 type restartLog struct {
 	rule cluster.OnFailure
 	past []cluster.Instant // of the restarts that were decided, oldest first; never more than Restarts
+
+	started cluster.Instant // the last restart
 }
 
 // decision is what to do about one exit.
@@ -54,14 +57,8 @@ func (l *restartLog) exited(now cluster.Instant) decision {
 		}
 		return decision{Nth: n, Why: why}
 	}
-	delay := l.rule.Backoff
-	for range n {
-		if delay *= 2; delay >= l.rule.BackoffMax {
-			break
-		}
-	}
-	delay = min(delay, l.rule.BackoffMax)
-	l.past = append(l.past, now)
+	delay := remedy.Pause(l.rule.Backoff, l.rule.BackoffMax, n, max(0, now.Sub(l.started)).Truncate(time.Second))
+	l.past, l.started = append(l.past, now), now.Add(delay)
 	return decision{
 		Restart: true, At: now.Add(delay), Nth: n + 1,
 		Why: fmt.Sprintf("restart %d of %d allowed in %s, after a delay of %v", n+1, l.rule.Restarts, cluster.FormatDuration(l.rule.Within), delay),

@@ -23,11 +23,13 @@ func TestRestartDecisions(t *testing.T) {
 	}{
 		{"no restarts allowed: gives up at once", cluster.OnFailure{Restarts: 0, Within: 600 * s, Backoff: s}, []exit{{0, -1}}},
 		{"two, then it gives up", cluster.OnFailure{Restarts: 2, Within: 600 * s, Backoff: s, BackoffMax: 30 * s},
-			[]exit{{0, s}, {5 * s, 2 * s}, {9 * s, -1}}},
+			[]exit{{0, s}, {s, 2 * s}, {9 * s, -1}}},
 		{"the wait doubles up to its maximum", cluster.OnFailure{Restarts: 9, Within: 600 * s, Backoff: s, BackoffMax: 5 * s},
-			[]exit{{0, s}, {2 * s, 2 * s}, {5 * s, 4 * s}, {10 * s, 5 * s}, {16 * s, 5 * s}}},
+			[]exit{{0, s}, {s, 2 * s}, {3 * s, 4 * s}, {7 * s, 5 * s}, {12 * s, 5 * s}}},
+		{"the time that it ran counts toward a longer wait", cluster.OnFailure{Restarts: 9, Within: 600 * s, Backoff: s, BackoffMax: 30 * s},
+			[]exit{{0, s}, {60 * s, s}, {62 * s, 3 * s}, {120 * s, s}}},
 		{"old restarts are forgotten, one by one", cluster.OnFailure{Restarts: 2, Within: 60 * s, Backoff: s, BackoffMax: 30 * s},
-			[]exit{{0, s}, {30 * s, 2 * s}, {60 * s, 2 * s}, {89 * s, -1}, {90 * s, 2 * s}, {500 * s, s}}},
+			[]exit{{0, s}, {30 * s, s}, {60 * s, s}, {89 * s, -1}, {90 * s, s}, {500 * s, s}}},
 		{"without words the defaults hold", cluster.OnFailure{Restarts: 1}, []exit{{0, 0}, {599 * s, -1}, {600 * s, 0}}},
 		{"a negative number is none", cluster.OnFailure{Restarts: -3}, []exit{{0, -1}}},
 	} {

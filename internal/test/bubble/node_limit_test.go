@@ -56,6 +56,19 @@ func TestAServiceResumesInPlaceAfterTheWholeNetworkFailed(t *testing.T) {
 	}
 }
 
+func TestAServiceResumesInPlaceAfterAllLinksWereDown(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b, _ := startDB(w, withVIP, "")
+		a.SetClientLink(false)
+		b.SetClientLink(false)
+		interruptNetwork(w, 5*time.Second)
+		a.SetClientLink(true)
+		b.SetClientLink(true)
+		wantActiveWithin(w, "a", 2*time.Second)
+		wantActiveWithin(w, "a", 20*time.Second)
+	})
+}
+
 func TestAnActiveNodeThatMissesTheEndOfAnInterruptionIsReplaced(t *testing.T) {
 	bubble.Run(t, func(w *bubble.World) {
 		a, b, _ := startDB(w, withVolume, "")

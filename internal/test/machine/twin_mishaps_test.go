@@ -25,6 +25,7 @@ type mishap struct {
 
 	check     string // is added to the examples
 	noRestart bool   // a restart would end working sessions, even if it is too quick to count as an outage
+	failsOver bool   // the outage must end before the mishap does
 	exception string // its heading in the manual
 }
 
@@ -125,7 +126,7 @@ END
 		proof: "test -e /run/leaked", undo: "kill $(</run/victim) || true"}},
 	{name: "pair-standby-loses-power", layout: twoNodes, on: theStandby, lasts: 10, outside: cutPower},
 	{name: "pair-partitioned", layout: twoNodes, on: theStandby, lasts: 10, outside: silence},
-	{name: "pair-data-disk-stalls", layout: twoNodes, on: serving, lasts: 10, outside: stallDataDisk},
+	{name: "pair-data-disk-stalls", layout: twoNodes, on: serving, lasts: 10, failsOver: true, outside: stallDataDisk},
 	{name: "pair-daemon-restarted", layout: twoNodes, on: theActive, host: restartDaemon},
 	{name: "pair-active-loses-power", layout: twoNodes, on: serving, lasts: 3, outside: cutPower},
 }
@@ -173,7 +174,7 @@ var reportedMishaps = []mishap{
 	// Disks
 	{name: "data-disk-full", report: "https://github.com/patroni/patroni/issues/1732", on: serving, lasts: 10, host: fill("/var/lib")},
 	{name: "data-disks-full", report: "https://github.com/zalando/spilo/issues/172", on: allServers, lasts: 10, host: fill("/var/lib")},
-	{name: "data-disk-stalls", report: "https://github.com/patroni/patroni/pull/1331", on: serving, lasts: 15, outside: stallDataDisk},
+	{name: "data-disk-stalls", report: "https://github.com/patroni/patroni/pull/1331", on: serving, lasts: 15, failsOver: true, outside: stallDataDisk},
 	{name: "data-disk-busy", report: "https://github.com/patroni/patroni/issues/1675", on: serving, lasts: 8, host: scripts{
 		do:    "job 'while dd if=/dev/zero of=/var/lib/busy bs=1M count=32 conv=notrunc,fsync status=none; do :; done'",
 		proof: "test -s /var/lib/busy; systemctl is-active job-", undo: "endjob; rm -f /var/lib/busy"}},
@@ -230,7 +231,7 @@ var everydayMishaps = []mishap{
 	{name: "packet-loss", on: allHosts, lasts: 10, host: firewall("iif eth0 numgen random mod 100 lt 3 counter drop")},
 	{name: "cluster-port-blocked", on: allMembers, lasts: 8, exception: quorumLost, host: firewall("th dport 7400 counter drop")},
 	{name: "daemon-killed", on: theActive, lasts: 3, host: scripts{do: "daemon >/run/victim; kill -KILL $(</run/victim)", proof: victimExited}},
-	{name: "all-daemons-restarted", on: allMembers, host: restartDaemon},
+	{name: "all-daemons-restarted", on: allMembers, exception: quorumLost, host: restartDaemon},
 	{name: "standby-disk-full", on: theStandby, lasts: 8, host: fill("/var/lib")},
 	{name: "standby-disk-stalls", on: theStandby, lasts: 10, outside: stallDataDisk},
 	{name: "witness-loses-power", on: theWitness, lasts: 7, noRestart: true, outside: cutPower},

@@ -62,8 +62,9 @@ func askRedisWithPassword(d dialer, addr string, n int) error {
 	return askRedis(func(network, addr string) (net.Conn, error) {
 		c, err := d(network, addr)
 		if err == nil { // after a failed login, the request fails too
-			fmt.Fprint(c, "AUTH secret\r\n")
-			io.CopyN(io.Discard, c, int64(len("+OK\r\n")))
+			// The padding needs a new block, so the effect of a full disk does not depend on where the log ends.
+			fmt.Fprintf(c, "AUTH secret\r\nSET padding %04096d\r\n", n)
+			io.CopyN(io.Discard, c, int64(len("+OK\r\n+OK\r\n")))
 		}
 		return c, err
 	}, addr, n)

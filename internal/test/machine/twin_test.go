@@ -163,6 +163,9 @@ func (r *twinRig) compare(t *testing.T, m mishap) []string {
 			case c.harm() != "":
 				result = "FAILED: " + c.harm()
 				t.Fail()
+			case m.failsOver && c.hanode.outage >= m.lasts:
+				result = "FAILED: no failover"
+				t.Fail()
 			case m.on&theTwin == 0 && m.then == nil && c.twin.outage > twinMargin:
 				result = "FAILED: the unaffected twin had an outage, so this machine is too busy"
 				t.Fail()
