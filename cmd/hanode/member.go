@@ -74,7 +74,6 @@ func (o *memberOrder) cmd(e *env, short, long string) *cobra.Command {
 // registerRemoval is for the commands that take a member's replicas out of the cluster.
 func (o *memberOrder) registerRemoval(cmd *cobra.Command) {
 	o.registerDiscard(cmd)
-	cmd.Flags().StringSliceVar((*[]string)(&o.req.VerifiedOff), "i-have-verified-off", nil, "the member's name, if it is powered off; required if a service is pinned to it")
 	cmd.Flags().BoolVar(&o.req.Force, "force", false, "no effect; kept for compatibility (use --discard to give up data)")
 }
 
@@ -114,6 +113,7 @@ func memberRemoveCmd(e *env) *cobra.Command {
 while the member is active for a service. It is also refused if the member may have data that no
 other replica has, unless --discard names the service.`)
 	o.registerRemoval(cmd)
+	cmd.Flags().StringSliceVar((*[]string)(&o.req.VerifiedOff), "i-have-verified-off", nil, "the member's name, if it is powered off; required if a service is pinned to it")
 	return cmd
 }
 

@@ -23,7 +23,7 @@ func (b *Beat) room() int { return min(frameRoom, (1160-heardBytes*len(b.Heard))
 
 // beat tells all members that this one lives.
 func (c *Core) beat() {
-	b := Beat{Inc: c.cfg.Inc, Leader: c.leader, Joins: true, Leaving: c.shutdown.leaving(), Stopping: c.shutdown.stopping}
+	b := Beat{Inc: c.cfg.Inc, Leader: c.leader, Joins: true, Leaving: c.shutdown.leaving(), Stopping: c.shutdown.stopping, Alone: c.WritesAlone(c.self)}
 	for n := range c.peers {
 		if p := &c.peers[n]; p.heard != 0 {
 			b.Heard = append(b.Heard, Heard{cluster.MemberNo(n), uint32(min(c.now.Sub(p.heard)/time.Millisecond, 1<<31))})

@@ -126,6 +126,9 @@ func wantCleanupAtExit(t *testing.T, k *bench) {
 		t.Fatal("the service is not stopped and flushed")
 	}
 	acts := k.step(Drained{Service: 1, Epoch: 1, Try: stop.Try})
+	if k.lock().Sticky { // the end of the pin is never committed
+		acts = append(acts, k.pass(recordFlushWithin+time.Second, b, w)...)
+	}
 	if acts = append(acts, k.step(Tick{})...); find[Close](acts) == nil {
 		t.Fatal("the tenure does not end")
 	}

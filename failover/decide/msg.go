@@ -44,6 +44,7 @@ type Beat struct {
 
 	Leaving  bool `pb:"10"` // the sender is shutting down (S1)
 	Stopping bool `pb:"11"` // it needs the members that are shutting down until it has stopped its services (S2)
+	Alone    bool `pb:"12"` // see Core.WritesAlone
 }
 
 // Heard is how long ago the sender heard a member.

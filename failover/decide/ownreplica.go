@@ -72,6 +72,8 @@ func (c *Core) unstickForStandby(v *service) {
 		why = " had accepted writes alone before it restarted, so no other replica is in sync"
 	case alone:
 		return
+	case s.Stopped, l.Holder.Inc == 0:
+		why = " has stopped the service, so any node may start it"
 	case rebooted, r != cluster.ReplicaOpen && r != cluster.ReplicaClosed:
 		why = " cannot resume the service from its replica, so an in-sync standby may take over"
 	case v.data.yielded != 0 && v.data.yielded == v.grant:
@@ -98,8 +100,10 @@ func (c *Core) continuedAlone(v *service, l *lock.Service) (alone, known bool) {
 	switch {
 	case l.Holder == c.me():
 		return v.data.alone != 0, v.holder.Phase == lease.Released && v.holder.Epoch == l.Epoch
-	case !c.joined, spec == nil, l.Holder.Inc == 0, v.holder.Epoch > l.Epoch:
+	case !c.joined, spec == nil, v.holder.Epoch > l.Epoch:
 		return false, false
+	case l.Holder.Inc == 0: // the service was deleted, and has a new in-sync set
+		return false, !v.closing && v.holder.Phase != lease.Fenced
 	case !l.Data:
 		return false, true
 	case own.Before == nil, !files.Good, files.Pos.Epoch == 0, own.State != cluster.ReplicaOpen && own.State != cluster.ReplicaRemounted:

@@ -1,6 +1,8 @@
 package decide
 
 import (
+	"slices"
+
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/plan"
 )
@@ -33,6 +35,14 @@ func (c *Core) wantsSticky(v *service) bool {
 func (c *Core) mayUnstick(v *service) bool {
 	_, _, _, quorum := c.Quorum()
 	return quorum && v.data.alone == 0
+}
+
+// WritesAlone reports whether a member has left a replica behind without recording that in the log. No decision depends on it.
+func (c *Core) WritesAlone(n cluster.MemberNo) bool {
+	if n == c.self {
+		return slices.ContainsFunc(c.svcs, func(v *service) bool { return v.data.alone != 0 })
+	}
+	return c.peers[n].beat != nil && c.peers[n].beat.Alone
 }
 
 // stickyText explains the start or the end of the sticky state.

@@ -188,7 +188,7 @@ type MemberRequest struct {
 
 	ReachedAt []string `json:"reached_at,omitempty" doc:"Set only: the public addresses for 'advertise' and 'links' behind NAT. An empty string means none, and an empty list means no change."`
 
-	VerifiedOff List[string] `json:"verified_off,omitempty" doc:"Remove and replace only: the member's name, if you have verified that it is powered off."`
+	VerifiedOff List[string] `json:"verified_off,omitempty" doc:"Remove only: the member's name, if you have verified that it is powered off."`
 }
 
 // Leadership says who leads the group and since when.

@@ -209,7 +209,7 @@ type Service struct {
 
 	UnservedSince Time   `json:"unserved_since,omitzero"` // when its current outage began, according to the availability history
 	UnservedExact bool   `json:"-"`                       // if it is away: see Serving.DownExact
-	PinnedTo      string `json:"pinned_to,omitempty"`     // the node that may serve it without a quorum, because the witness was lost
+	PinnedTo      string `json:"pinned_to,omitempty"`     // the node that may serve it without a quorum, because the witness was lost or there is none
 }
 
 // Avoided is a node that a service is kept off.

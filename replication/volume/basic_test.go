@@ -1,10 +1,8 @@
 package volume_test
 
 import (
-	"errors"
 	"os/exec"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -42,24 +40,9 @@ func TestTheDiskIsWatchedWhereFilesAreWritten(t *testing.T) {
 		c.Disk = func(f func() error) error { calls.Add(1); return f() }
 	})
 	sh(t, m.dir, "echo a >$D/f")
-	if calls.Load() < 2 { // it is made, and written
+	// The creation and the write are each reserved and applied. Under a light load, a hung disk blocks the reservation first.
+	if calls.Load() < 4 {
 		t.Errorf("%d calls were seen", calls.Load())
-	}
-}
-
-// Under a light load, the check for space is the first call that writes to the disk, so a hung disk blocks it.
-func TestTheDiskIsWatchedWhileSpaceIsReserved(t *testing.T) {
-	var seen atomic.Bool
-	m := mount(t, accept(), volume.Active, func(c *volume.Config) {
-		c.Disk = func(f func() error) error {
-			err := f()
-			seen.CompareAndSwap(false, errors.Is(err, syscall.EPERM))
-			return err
-		}
-	})
-	sh(t, m.dir, "echo a >$D/f")
-	if err := syscall.Setxattr(m.dir+"/f", "trusted.hanode.id", []byte("x"), 0); err == nil || !seen.Load() {
-		t.Errorf("the refusal was seen: %v; error: %v", seen.Load(), err)
 	}
 }
 

@@ -15,7 +15,7 @@ func ClientsOf(s *api.Status, v *api.Service) api.Clients {
 		return api.ClientsUnknown
 	case v.State == api.StateAway:
 		return clientsAtOtherSite(v)
-	case v.State == api.StateStopped || v.State == api.StateStopping:
+	case v.State == api.StateStopped || v.State == api.StateStopping && !mayServeAlone(s, v):
 		return api.ClientsNone
 	case s.Cluster.NotAdmitted != "" || awaitsState(*v) || partitioned(s, s.Node, v.Active): // what this node knows may be out of date
 		return api.ClientsUnknown

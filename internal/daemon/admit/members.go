@@ -2,7 +2,6 @@ package admit
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -75,20 +74,10 @@ func stillActive(refused string, st *state.State, m *state.Member, up bool) erro
 	return api.Refusal(refused, why, "wait for the failover. If there is none, hanode status shows the command that starts the services on another node")
 }
 
-// MayRunAlone names the services that are pinned to an unreachable member. The log takes its removal as proof that they have stopped.
-func MayRunAlone(c *snapshot.Snapshot, name string) (services []string) {
-	st := c.State()
-	m := st.MemberByName(name)
-	if m == nil || reachable(c, nil).Has(m.No) {
-		return nil
-	}
-	for _, s := range slices.Concat(st.Services, st.Gone) {
-		// The other site has taken a ticket only after this site was declared off, or had lost its lease from the arbiter.
-		if s.Lock.Sticky && s.Lock.Holder.Node == m.No && !s.Lock.Ticket.Elsewhere() {
-			services = append(services, s.Name)
-		}
-	}
-	return services
+// MayRunAlone reports whether a service is pinned to an unreachable member.
+func MayRunAlone(c *snapshot.Snapshot, s *state.Service) bool {
+	m := c.State().Member(s.Lock.Holder.Node)
+	return s.IsPinned() && m != nil && !m.Removed && m.No != c.Self() && !c.Alive(m.No)
 }
 
 // KeptOnlyOn names the active/active services from which all nodes except one are excluded. Removing that node readmits the others.

@@ -360,8 +360,9 @@ func (m *Member) admit(ctx context.Context, r link.JoinRequest) (link.JoinAnswer
 	if err != nil {
 		return link.JoinAnswer{}, err
 	}
-	known, other := false, false
+	known, other, pinned := false, false, ""
 	_ = m.On(func(c *decide.Core) {
+		pinned = c.State().WhyPinned(c.State().ReplacedBy(h[:]))
 		p := c.State().MemberByID(r.ID)
 		known, other = p != nil, p != nil && (p.Removed || !bytes.Equal(p.Asked, mark))
 		if all := c.State().Members; extra.Site == "" && len(all) > 0 {
@@ -370,6 +371,9 @@ func (m *Member) admit(ctx context.Context, r link.JoinRequest) (link.JoinAnswer
 	})
 	if other { // since it was authorized
 		return link.JoinAnswer{}, link.ErrBadToken
+	}
+	if !known && pinned != "" {
+		return link.JoinAnswer{}, fmt.Errorf("%s. Move its services, or remove it with hanode member remove, before you replace it", pinned)
 	}
 	if !known {
 		o, err := m.Commit(ctx, &state.Command{Who: "join", MemberAdd: &state.MemberAdd{TokenHash: h[:], Member: state.Member{ID: r.ID, Name: r.Name, Role: r.Role,

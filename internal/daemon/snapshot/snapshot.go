@@ -56,9 +56,9 @@ type quorum struct {
 }
 
 type peer struct {
-	alive, older bool
-	age          time.Duration
-	run, stopped cluster.Incarnation
+	alive, older, alone bool
+	age                 time.Duration
+	run, stopped        cluster.Incarnation
 }
 
 // Take returns a snapshot of a core. st is the result of CopyState for the core's current state.
@@ -70,7 +70,7 @@ func Take(c *decide.Core, st *state.State, now cluster.Instant, wall time.Time) 
 	s.peers = make([]peer, len(st.Members)+1)
 	for i := range s.peers {
 		n := cluster.MemberNo(i)
-		s.peers[i] = peer{alive: c.Alive(n), older: c.Older(n), age: c.Age(n), run: c.RunOf(n), stopped: c.StoppedRun(n)}
+		s.peers[i] = peer{alive: c.Alive(n), older: c.Older(n), alone: c.WritesAlone(n), age: c.Age(n), run: c.RunOf(n), stopped: c.StoppedRun(n)}
 	}
 	return s
 }
@@ -120,6 +120,9 @@ func (s *Snapshot) StoppedRun(n cluster.MemberNo) cluster.Incarnation { return s
 func (s *Snapshot) ShutDown(n cluster.MemberNo) bool {
 	return s.RunOf(n) != 0 && s.RunOf(n) == s.StoppedRun(n)
 }
+
+// WritesAlone reports whether a member has left a replica behind without recording that in the log.
+func (s *Snapshot) WritesAlone(n cluster.MemberNo) bool { return s.peer(n).alone }
 
 // Older reports whether a member runs a version that supports fewer services.
 func (s *Snapshot) Older(n cluster.MemberNo) bool { return s.peer(n).older }

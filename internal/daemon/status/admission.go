@@ -32,7 +32,7 @@ func reportService(c *snapshot.Detail, view *plan.View, s *state.Service, lastMo
 				out.InSync = slices.DeleteFunc(out.InSync, func(name string) bool { return name == c.State().MemberName(n) })
 			}
 		}
-		if s.Lock.Sticky && !s.Stopped && out.State != api.StateAway {
+		if s.Lock.Sticky && out.State != api.StateStopped && out.State != api.StateAway {
 			out.PinnedTo = c.State().MemberName(s.Lock.Holder.Node)
 		}
 		return out

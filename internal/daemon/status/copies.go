@@ -100,7 +100,8 @@ func inSyncNames(st *state.State, s *state.Service) (names []string) {
 // mayBeLeftBehind reports whether a sticky active node may have continued without a replica, which it cannot record in the log.
 func mayBeLeftBehind(c *snapshot.Snapshot, s *state.Service, n cluster.MemberNo) bool {
 	reachable := func(n cluster.MemberNo) bool { return n == c.Self() || c.Alive(n) }
-	return s.Lock.Sticky && n != s.Lock.Holder.Node && !(reachable(n) && reachable(s.Lock.Holder.Node))
+	holder := s.Lock.Holder.Node
+	return s.Lock.Sticky && n != holder && (!reachable(n) || !reachable(holder) || c.WritesAlone(holder))
 }
 
 // addInSync adds the in-sync set from the log, which every member has, whether or not it stores a replica.

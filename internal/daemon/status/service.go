@@ -16,6 +16,7 @@ import (
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/human"
+	"github.com/hanode/hanode/internal/daemon/admit"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
 
@@ -41,6 +42,10 @@ func ServiceStatus(c *snapshot.Detail, view *plan.View, s *state.Service) api.Se
 	rep := f.Reports[h.Node]
 	alive := look.Active != 0
 	out.State = serviceState(s, look, alive)
+	unconfirmed := s.Stopped && !f.Released && admit.MayRunAlone(c.Snapshot, s)
+	if unconfirmed {
+		out.State = api.StateStopping
+	}
 	switch {
 	case !alive || out.State != api.StateActive:
 	case rep.Unhealthy:
@@ -128,6 +133,8 @@ func ServiceStatus(c *snapshot.Detail, view *plan.View, s *state.Service) api.Se
 	switch {
 	case withoutData:
 		out.Note = "the service was restored from a backup, which contains none of its data. Run hanode service start " + s.Name + ", which says how to provide any missing files"
+	case unconfirmed:
+		out.Note = c.State().MemberName(h.Node) + " is unreachable and may still be running the service, which is pinned to it"
 	case down:
 		out.Note = flapping.String()
 	case out.State == api.StateFailed && alive: // its node knows why

@@ -172,12 +172,18 @@ func (w *World) Site(site string, names ...string) []*Machine {
 // Join creates a machine that joins a cluster with a token, and starts its daemon.
 func (w *World) Join(name, token string) *Machine {
 	w.Helper()
-	m := w.newMachine(name)
-	_, err := member.Join(m.context(), member.JoinOptions{Dir: m.StateDir, Token: token, Name: name, Role: roleOf(name),
-		Advertise: m.Addr.String()})
+	m, err := w.TryJoin(name, token)
 	w.Must(err)
 	m.Start()
 	return m
+}
+
+// TryJoin returns the error of a join, and does not start the daemon.
+func (w *World) TryJoin(name, token string) (*Machine, error) {
+	m := w.newMachine(name)
+	_, err := member.Join(m.context(), member.JoinOptions{Dir: m.StateDir, Token: token, Name: name, Role: roleOf(name),
+		Advertise: m.Addr.String()})
+	return m, err
 }
 
 // Arbiter starts an arbiter on a new machine, and returns the token for api.OpArbiterJoin.

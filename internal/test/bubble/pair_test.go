@@ -165,9 +165,12 @@ func startPairWithoutData(w *bubble.World) (a, b *bubble.Machine) {
 func TestAnUnreachablePinnedNodeIsRemovedOnlyIfItIsOff(t *testing.T) {
 	bubble.Run(t, func(w *bubble.World) {
 		a, b := startPairWithoutData(w)
+		early := bubble.Do(a, api.OpTokenCreate, api.TokenRequest{Role: "node", Replace: "b"}).Token
 		w.Isolate(b)
 		time.Sleep(5 * time.Second)
-		bubble.Try(a, api.OpService, api.ServiceRequest{Action: api.ActionStop, Service: "db"})
+		_, stop := bubble.Try(a, api.OpService, api.ServiceRequest{Action: api.ActionStop, Service: "db"})
+		mentions(w, stop, "db may still be running")
+		mentions(w, a.Service("db").State, api.StateStopping)
 		mentions(w, w.RunsOn("db"), "b")
 		request := api.MemberRequest{Name: "b"}
 		_, remove := bubble.Try(a, api.OpMemberRemove, request)
@@ -176,8 +179,72 @@ func TestAnUnreachablePinnedNodeIsRemovedOnlyIfItIsOff(t *testing.T) {
 		for _, err := range []error{remove, replace, token} {
 			mentions(w, err, "may still be running db", "--i-have-verified-off=b")
 		}
+		_, join := w.TryJoin("b", early)
+		mentions(w, join, "may still be running db")
 		w.Kill(b)
 		request.VerifiedOff = bubble.Do(a, api.OpMemberRemove, api.MemberRequest{Order: api.Order{Plan: true}, Name: "b"}).Plan.VerifiedOff
 		bubble.Do(a, api.OpMemberRemove, request)
+		mentions(w, a.Service("db").State, api.StateStopped)
+	})
+}
+
+func TestAStoppedServiceIsUnpinnedWhenItsNodeReturns(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b := startPairWithoutData(w)
+		w.Kill(b)
+		time.Sleep(3 * time.Second)
+		bubble.Try(a, api.OpService, api.ServiceRequest{Action: api.ActionStop, Service: "db"})
+		b.Start()
+		time.Sleep(5 * time.Second)
+		w.Kill(b)
+		bubble.Do(a, api.OpService, api.ServiceRequest{Action: api.ActionStart, Service: "db"})
+	})
+}
+
+func TestANodeThatShutsDownWithoutAHandoverEndsItsPin(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b := startPairWithoutData(w)
+		bubble.Do(a, api.OpDrain, api.MemberRequest{Name: "a"})
+		b.Stop()
+		bubble.Do(a, api.OpUndrain, api.MemberRequest{Name: "a"})
+		awaitActive(w, "a")
+	})
+}
+
+func TestAPinnedServiceStaysStoppedWithoutTheServiceThatItRequires(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b := startPairWithoutData(w)
+		a.Apply(dbSpec(`requires = ["base"]`, `service "base" {
+			nodes = ["a", "b"]
+			run = "everywhere"
+			on_partition = "stop"
+			process "main" { start = ["/bin/true"] }
+		}`))
+		wantActiveWithin(w, "b", 20*time.Second)
+		w.Isolate(b)
+		time.Sleep(20 * time.Second)
+		for range 10 {
+			wantActiveWithin(w, "", 2*time.Second)
+		}
+		w.Heal()
+		w.Until("db runs", func() bool { return w.RunsOn("db") != "" })
+	})
+}
+
+func TestAStandbyThatOnlyHeartbeatsReachIsNotShownInSync(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b := startPair(w, "")
+		unblockA, unblockB := w.BlockConnections(a, b), w.BlockConnections(b, a)
+		w.Isolate(b) // until the existing connections have ended
+		w.Must(b.WriteFile("$DIR/db/f", "alone"))
+		time.Sleep(2 * time.Minute)
+		w.Heal()
+		time.Sleep(10 * time.Second)
+		for _, m := range w.Machines() {
+			mentions(w, m.Service("db").InSync, "!a")
+		}
+		unblockA()
+		unblockB()
+		awaitBothInSync(b)
 	})
 }

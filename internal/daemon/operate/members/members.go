@@ -84,14 +84,20 @@ func (b *Handlers) MemberRemove(ctx context.Context, r api.MemberRequest, _ api.
 	if err := b.Commits.CheckBase(ctx, r.Order); err != nil {
 		return nil, err
 	}
+	if err := b.refusePinned("removal", r.Name); err != nil && !r.Plan && !slices.Contains(r.VerifiedOff, r.Name) {
+		return nil, err
+	}
 	removal := b.assessRemoval(ctx, "removal", r.Name)
-	if err := removal.admit(api.OpMemberRemove, r); err != nil {
+	if err := removal.Check(r.Order); err != nil {
 		return nil, err
 	}
 	warnings := slices.Concat(b.votesLeft(r.Name), removal.warnings, b.stillNamed(r.Name))
 	if r.Plan {
 		plan := &api.Plan{Order: "removal of " + r.Name, Steps: []api.Step{{N: 1, Of: 1, Text: "remove " + r.Name + " from the cluster"}}, Warnings: warnings}
-		return &api.Outcome{Plan: b.Commits.Based(removal.describe(plan, r))}, nil
+		if b.whyPinned(r.Name) != "" {
+			plan.VerifiedOff = []string{r.Name}
+		}
+		return &api.Outcome{Plan: b.Commits.Based(removal.Fill(plan, r.Order))}, nil
 	}
 	return b.Commits.CommitOne(ctx, r.Order, "member-remove", "remove "+r.Name, r.Name+" was removed from the cluster by "+r.Who+removal.Discarded(),
 		strings.Join(append([]string{r.Name + " was removed"}, warnings...), ". Note: "), &state.Command{MemberRemove: &state.MemberRemove{Name: r.Name}})
@@ -99,7 +105,7 @@ func (b *Handlers) MemberRemove(ctx context.Context, r api.MemberRequest, _ api.
 
 // MemberReplace makes a token with which a new member takes the place of one that is gone.
 func (b *Handlers) MemberReplace(ctx context.Context, r api.MemberRequest, _ api.Progress) (*api.Outcome, error) {
-	if err := b.canLose("replacement", r.Name, false); err != nil {
+	if err := cmp.Or(b.canLose("replacement", r.Name, false), b.refusePinned("replacement", r.Name)); err != nil {
 		return nil, err
 	}
 	role := ""
@@ -110,7 +116,7 @@ func (b *Handlers) MemberReplace(ctx context.Context, r api.MemberRequest, _ api
 		return nil, err
 	}
 	removal := b.assessRemoval(ctx, "replacement", r.Name)
-	if err := removal.admit(api.OpMemberReplace, r); err != nil {
+	if err := removal.Check(r.Order); err != nil {
 		return nil, err
 	}
 	text := "join the new " + role + " with this token; it replaces " + r.Name
@@ -123,7 +129,7 @@ func (b *Handlers) MemberReplace(ctx context.Context, r api.MemberRequest, _ api
 			{N: 1, Of: 3, Text: "create a token for the new " + role, Who: []string{b.Self}},
 			{N: 2, Of: 3, Text: "join the new member with the token (manual step)"},
 			{N: 3, Of: 3, Text: "remove the old " + r.Name + " from the voters"}}}
-		return &api.Outcome{Plan: b.Commits.Based(removal.describe(plan, r))}, nil
+		return &api.Outcome{Plan: b.Commits.Based(removal.Fill(plan, r.Order))}, nil
 	}
 	r.Reason = strings.TrimPrefix(r.Reason+removal.Discarded(), "; ")
 	t, err := b.makeToken(ctx, api.TokenRequest{Order: r.Order, Role: role, Replace: r.Name})
@@ -196,7 +202,7 @@ func (b *Handlers) TokenCreate(ctx context.Context, r api.TokenRequest) (*api.To
 	if r.Replace != "" {
 		removal := b.assessRemoval(ctx, "replacement", r.Replace)
 		removal.Command = api.OpMemberReplace.Command(api.MemberRequest{Name: r.Replace}).String()
-		if err := removal.admit(api.OpMemberReplace, api.MemberRequest{Order: api.Order{Discard: r.Discard}, Name: r.Replace}); err != nil {
+		if err := cmp.Or(b.refusePinned("replacement", r.Replace), removal.Check(api.Order{Discard: r.Discard})); err != nil {
 			return nil, err
 		}
 	}

@@ -19,30 +19,30 @@ import (
 type removal struct {
 	inventory.Guard
 	warnings []string
-	pinned   []string // see admit.MayRunAlone
 }
 
-// admit refuses a request that lacks a confirmation. op is the command that takes it.
-func (r removal) admit(op api.Op[api.MemberRequest, *api.Outcome], req api.MemberRequest) error {
-	if len(r.pinned) == 0 || req.Plan || slices.Contains(req.VerifiedOff, req.Name) {
-		return r.Check(req.Order)
+// whyPinned returns why an unreachable member must be confirmed to be off before it is removed, or "".
+func (b *Handlers) whyPinned(name string) string {
+	c := b.Cluster.Snapshot()
+	if m := c.State().MemberByName(name); m == nil || m.No == c.Self() || c.Alive(m.No) {
+		return ""
 	}
-	req.VerifiedOff = []string{req.Name}
-	why := fmt.Sprintf("%s is unreachable and may still be running %s, for which it needs no quorum", req.Name, strings.Join(r.pinned, ", "))
-	return api.Refusal(r.What+" refused", why, "").Offer("make sure that "+req.Name+" is powered off, then", op.Command(req))
+	return c.State().WhyPinned(name)
 }
 
-// describe adds the risks and the required confirmations to a plan.
-func (r removal) describe(p *api.Plan, req api.MemberRequest) *api.Plan {
-	if len(r.pinned) > 0 {
-		p.VerifiedOff = []string{req.Name}
+// refusePinned also refuses a replacement, because a token cannot carry the confirmation.
+func (b *Handlers) refusePinned(what, name string) error {
+	why := b.whyPinned(name)
+	if why == "" {
+		return nil
 	}
-	return r.Fill(p, req.Order)
+	return api.Refusal(what+" of "+name+" refused", why, "").
+		Offer("make sure that "+name+" is powered off, then", api.OpMemberRemove.Command(api.MemberRequest{Name: name, VerifiedOff: []string{name}}))
 }
 
 // assessRemoval asks the loss rule about every service that has a replica on a member.
 func (b *Handlers) assessRemoval(ctx context.Context, what, name string) removal {
-	r := removal{Guard: inventory.Guard{What: what + " of " + name}, pinned: admit.MayRunAlone(b.Cluster.Snapshot(), name)}
+	r := removal{Guard: inventory.Guard{What: what + " of " + name}}
 	services := b.Replicas.ServicesWithReplica(func(k loss.Replica) bool { return k.Node == name })
 	for _, inv := range b.Replicas.Inventories(ctx, services) {
 		answer := r.Assess(inv, loss.Action{Kind: loss.Remove, Nodes: []string{name}})

@@ -14,6 +14,7 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/admit"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/local"
 	"github.com/hanode/hanode/internal/daemon/moves"
@@ -135,10 +136,19 @@ func (b *Handlers) restart(ctx context.Context, r api.ServiceRequest, p api.Prog
 // stopped waits for the end of a service that a decision has ordered to stop. An active that cannot stop it says so in the log, goes on, and tries again.
 func (b *Handlers) stopped(ctx context.Context, service, ordered string, p api.Progress) error {
 	var kept *state.Decision
+	var unreachable string
 	err := b.Reporter.UntilService(ctx, service, p, func(s *api.Service) bool {
 		kept = b.restored(service, "stop", ordered)
-		return s.State == api.StateStopped || kept != nil
+		c := b.Cluster.Snapshot()
+		if rec := c.State().ServiceByName(service); rec != nil && admit.MayRunAlone(c, rec) {
+			unreachable = s.PinnedTo
+		}
+		return s.State == api.StateStopped || kept != nil || unreachable != ""
 	})
+	if err == nil && unreachable != "" {
+		return &api.Error{Code: api.CodeFailed, What: service + " may still be running", Why: "it is pinned to " + unreachable + ", which is unreachable and has not received the stop",
+			Do: fmt.Sprintf("reconnect %s, which then stops it. If %[1]s is lost, power it off, and use hanode force or hanode member remove", unreachable)}
+	}
 	if err != nil || kept == nil {
 		return err
 	}
