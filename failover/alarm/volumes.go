@@ -59,7 +59,7 @@ var (
 		Remedy: "check the disk of {node} and the links to it; after {time}, the service continues without that " +
 			"replica",
 		Section: VolumeSection,
-		Meaning: "Writes have waited more than 200 ms for a replica. After 2 s (20 s while the active node is " +
+		Meaning: "Writes have waited more than 200 ms for a replica. After 1.7 s (20 s while the active node is " +
 			"shutting down), the service continues without that replica.",
 		Action: "Check the disk of that node and the links to it.",
 		Clears: "5 s after the last slow write"})

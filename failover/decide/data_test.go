@@ -131,12 +131,12 @@ func TestAStandbyWhoseBeatsStopIsLeftBehindAfterThreeOfThem(t *testing.T) {
 	}
 }
 
-func TestASlowStreamIsLeftBehindAfterTwoSecondsWithAnAlarmBefore(t *testing.T) {
+func TestASlowStreamIsLeftBehindWithinTwoSecondsWithAnAlarmBefore(t *testing.T) {
 	k := dataBench(t)
 	k.step(Replica{Service: 1, Copy: cluster.Copy{Member: b, Connected: true, WaitingMs: 10}})
-	acts := k.pass(1900*time.Millisecond, b, w)
+	acts := k.pass(1600*time.Millisecond, b, w)
 	if d := degrades(acts); len(d) != 0 {
-		t.Fatal("left behind before 2 s")
+		t.Fatal("left behind before 1.7 s")
 	}
 	alarmed := false
 	for _, x := range acts {

@@ -13,7 +13,7 @@ func TestAHungDiskCausesAFailoverOnlyWhenTheStandbysDiskResponds(t *testing.T) {
 	k := dataBench(t)
 	hung := DiskFailed{Service: 1, Text: "no response", Hung: true}
 	k.pass(100*time.Millisecond, b, w)
-	k.step(waitingForB(1900))
+	k.step(waitingForB(1600))
 	if k.stallB(); find[Close](k.step(hung)) != nil {
 		t.Fatal("the service left for a disk that is stalled too")
 	}

@@ -536,7 +536,7 @@ func reasonText(r string, v *api.Service) string {
 	case api.ReasonFenceUnverified:
 		return "fence-unverified: after a failover, the service may run on two nodes"
 	case api.ReasonOneVote:
-		if v.PinnedTo != "" {
+		if v.PinnedTo != "" && v.Active != "" {
 			return "one-vote: the service is pinned to " + clean(v.PinnedTo) + " and does not need the other node to keep running. Automatic failover needs a witness"
 		}
 		return "one-vote: high availability needs three voters, such as two nodes and a witness"

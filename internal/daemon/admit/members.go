@@ -66,6 +66,8 @@ func stillActive(refused string, st *state.State, m *state.Member, up bool) erro
 		return api.Refusal(refused, why, "move or stop its services first").Offer("to move them,", api.OpDrain.Command(api.MemberRequest{Name: m.Name}))
 	case st.WhyNotRemovable(m) != "":
 		return api.RefusalUntilFenced(refused, why+". "+st.WhyNotRemovable(m), m.Name)
+	case st.WhyPinned(m.Name) != "":
+		return api.Refusal(refused, why+", which are pinned to it", "power it off, and start them on another node with the command that hanode status shows")
 	case len(kept) > 0:
 		return api.Refusal(refused, why, fmt.Sprintf("bring %s back, because only it has the latest writes of %s", m.Name, kept[0])).
 			Offer("to continue with the older data of the excluded nodes, first",

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/internal/admin/health"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/test/bubble"
 )
@@ -168,6 +169,8 @@ func TestAnUnreachablePinnedNodeIsRemovedOnlyIfItIsOff(t *testing.T) {
 		early := bubble.Do(a, api.OpTokenCreate, api.TokenRequest{Role: "node", Replace: "b"}).Token
 		w.Isolate(b)
 		time.Sleep(5 * time.Second)
+		mentions(w, health.Of(a.Status(), a.Service("db")).State, "unknown")
+		mentions(w, bubble.Do(a, api.OpDrain, api.MemberRequest{Name: "b"}).Text, "b may still be running db")
 		_, stop := bubble.Try(a, api.OpService, api.ServiceRequest{Action: api.ActionStop, Service: "db"})
 		mentions(w, stop, "db may still be running")
 		mentions(w, a.Service("db").State, api.StateStopping)

@@ -50,7 +50,7 @@ func (b *Handlers) Drain(ctx context.Context, r api.MemberRequest, p api.Progres
 			return nil, err
 		}
 		plan := drainPlan(r, leaving, b.Services.History())
-		plan.Warnings = slices.Concat(b.quorumWarning(r.Name), plan.Warnings, warnings)
+		plan.Warnings = slices.Concat(b.maintenanceWarning(r.Name), plan.Warnings, warnings)
 		plan.Risk, plan.Warnings = b.Replicas.MoveRisk(ctx, planned...), append(plan.Warnings, b.Replicas.StopWarnings(ctx, stuck...)...)
 		for _, name := range stuck {
 			services.AddStopRisk(plan, b.Cluster.Snapshot().State().Compiled().Service(name))
@@ -67,7 +67,7 @@ func (b *Handlers) Drain(ctx context.Context, r api.MemberRequest, p api.Progres
 	if err != nil {
 		return out, err
 	}
-	out.Text = moves.WithNotes(out.Text, b.quorumWarning(r.Name)...)
+	out.Text = moves.WithNotes(out.Text, b.maintenanceWarning(r.Name)...)
 	for _, name := range stuck {
 		if _, err := b.Services.Desire(ctx, api.Order{Who: r.Who, Reason: r.Reason, Via: r.Via}, name, "stop", 0); err != nil {
 			return nil, err
@@ -134,8 +134,11 @@ func (b *Handlers) refuseDrain(ctx context.Context, r api.MemberRequest, leaving
 	})
 }
 
-// quorumWarning applies if the maintenance that usually follows a drain would leave no quorum.
-func (b *Handlers) quorumWarning(name string) []string {
+// maintenanceWarning applies if the maintenance that usually follows a drain would stop a service or leave no quorum.
+func (b *Handlers) maintenanceWarning(name string) []string {
+	if why := b.whyPinned(name); why != "" {
+		return []string{why + ". Nothing moves until it is reachable again"}
+	}
 	c := b.Cluster.Snapshot()
 	st := c.State()
 	var reachable cluster.MemberSet
