@@ -30,6 +30,19 @@ func (v *View) isPair() bool {
 	})
 }
 
+// PinnedStandby returns the node to which the active node of a pair could hand a pinned service, or nil.
+func (v *View) PinnedStandby(s *Service) *Member {
+	if !s.Lock.Sticky || !v.isPair() {
+		return nil
+	}
+	for _, name := range s.Spec.Nodes {
+		if m := v.byName(name); m != nil && v.withRequiredOn(s, m).bestStandby(s.unstuck()) == m {
+			return m
+		}
+	}
+	return nil
+}
+
 // whyNoQuorum returns the reason why the failure of the active node would leave no quorum, or "". standby may be nil.
 func (v *View) whyNoQuorum(standby *Member, active cluster.MemberNo) string {
 	var reachable cluster.MemberSet

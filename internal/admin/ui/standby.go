@@ -31,7 +31,7 @@ func StandbyState(s *api.Status, v *api.Service) string {
 		return v.StandbyState
 	case m != nil && m.State == api.MemberSilent:
 		return MemberState(m.State)
-	case v.StandbyState == "all" && (v.PinnedTo != "" || slices.Contains(v.ProtectionReasons, api.ReasonWitnessLost)):
+	case v.StandbyState == "all" && slices.Contains(v.ProtectionReasons, api.ReasonWitnessLost):
 		return ReplicaState(v.StandbyState)
 	}
 	return "not ready"

@@ -59,6 +59,9 @@ func ServiceStatus(c *snapshot.Detail, view *plan.View, s *state.Service) api.Se
 			out.LeaseRemainingMs = api.Ms(look.Deadline.Sub(c.Now()))
 		}
 	}
+	if m := view.PinnedStandby(f); m != nil && alive && !mayBeLeftBehind(c.Snapshot, s, m.No) {
+		o.Standby = m.No
+	}
 	if o.Standby != 0 {
 		out.Standby, out.StandbyState = c.State().MemberName(o.Standby), "ready"
 		if !f.Reports[o.Standby].Ready {

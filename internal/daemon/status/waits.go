@@ -231,7 +231,7 @@ func hasInSyncStandby(v *api.Service) bool {
 	if v.Outlook == api.OutlookFailover {
 		unrelated = append(unrelated, api.ReasonNoSpareVote) // only the active node has none
 	}
-	inSync := v.StandbyState == "in-sync" || v.StandbyState == "all" && v.PinnedTo != "" && slices.Contains(v.InSync, v.Standby)
+	inSync := v.StandbyState == "in-sync" || v.StandbyState == "ready" && len(v.InSync) == 0 // it has no data
 	return inSync && len(reasons) > 0 &&
 		!slices.ContainsFunc(reasons, func(r string) bool {
 			return !slices.Contains(unrelated, r)

@@ -160,6 +160,7 @@ func startPairWithoutData(w *bubble.World) (a, b *bubble.Machine) {
 	time.Sleep(3 * time.Second)
 	bubble.Do(a, api.OpSwitchover, api.MoveRequest{Service: "db", To: "b"})
 	w.Until("db is pinned", func() bool { return b.Service("db").PinnedTo == "b" })
+	awaitBothInSync(a)
 	return a, b
 }
 
