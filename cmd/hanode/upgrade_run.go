@@ -428,6 +428,10 @@ func unready(st *api.Status, skipVerify bool) ssh.Trouble {
 			(why == api.ReasonFenceUnverified || why == api.ReasonApprovalNeeded+", "+api.ReasonFenceUnverified) {
 			continue // a planned move stops the service gracefully, and a node without cgroup v2 must remain upgradable
 		}
+		if why == api.ReasonOneVote && len(s.Nodes) > 1 {
+			return ssh.Trouble{Text: "the cluster has fewer than three voters, so it has no quorum while one restarts",
+				Do: "upgrade manually, the voting node first: move its services away, install the new version, and restart hanode"}
+		}
 		do := "hanode explain " + s.Name
 		if why == api.ReasonVerifyFailed {
 			do = "fix what hanode verify reports and run it again, or add --skip-verify"

@@ -72,7 +72,8 @@ type Core struct {
 
 	lastApplied uint64 // index of the last command
 
-	shutdown shutdown
+	shutdown  shutdown
+	logFailed bool // see LogFailed
 
 	proposals map[uint64]func(*Core, state.Outcome, error)
 	lastProp  uint64

@@ -300,7 +300,8 @@ func (c *Core) tendData(v *service) {
 	if out == 0 {
 		return
 	}
-	if _, _, _, quorum := c.Quorum(); !quorum {
+	// Heartbeats can arrive although no command reaches the leader.
+	if _, _, _, quorum := c.Quorum(); !quorum || d.degrading && c.now >= d.retry.Add(c.renewEvery()) {
 		c.goAlone(v, l)
 		return
 	}
@@ -370,7 +371,7 @@ func (c *Core) degrade(v *service, l *lock.Service, out cluster.MemberSet, why s
 			d.degrading = false
 			if o.Err() == nil && err == nil {
 				d.retry = 0
-			} else if s := c.rec(v); err != nil && s != nil && s.Lock.Gen == gen { // heartbeats can arrive although Raft does not work
+			} else if s := c.rec(v); err != nil && s != nil && s.Lock.Gen == gen {
 				c.goAlone(v, &s.Lock)
 			}
 		})

@@ -28,7 +28,7 @@ func (c *Core) dependsOnPeer(v *service) bool {
 // wantsSticky reports whether this node should be able to run a service without a quorum.
 func (c *Core) wantsSticky(v *service) bool {
 	lost, _ := c.witness()
-	return (lost || c.dependsOnPeer(v)) && c.spec(v) != nil && c.spec(v).WitnessLost != "hold"
+	return !c.logFailed && (lost || c.dependsOnPeer(v)) && c.spec(v) != nil && c.spec(v).WitnessLost != "hold"
 }
 
 // mayUnstick reports whether the holder could end the sticky state now, and leave its standbys in sync.
@@ -56,4 +56,15 @@ func (c *Core) stickyText(off bool) string {
 		return "the witness is unreachable, so the service stays on its active node and automatic failover is disabled"
 	}
 	return "enough voters are reachable, and automatic failover is enabled"
+}
+
+// LogFailed reports that the daemon is about to exit because it cannot write its Raft log. It probably cannot start again, so it ends
+// its sticky states first, which lets a standby take over.
+type LogFailed struct{}
+
+func (LogFailed) event() {}
+
+// EndsPins reports whether this node has a sticky state whose end it has not proposed yet, or is waiting for the answer.
+func (c *Core) EndsPins() bool {
+	return slices.ContainsFunc(c.svcs, func(v *service) bool { return v.holder.Sticky || v.sticking })
 }

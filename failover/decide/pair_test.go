@@ -50,3 +50,12 @@ func TestAPinnedServiceLeavesAHungDiskUnlessItWasAlone(t *testing.T) {
 		}
 	}
 }
+
+func TestAStickyHolderDoesNotWaitLongForItsDegrade(t *testing.T) {
+	k := dataBench(t)
+	k.pin()
+	k.step(waitingForB(1700))
+	if find[GoAlone](k.pass(300*time.Millisecond, b)) == nil {
+		t.Error("writes still wait after 2 s")
+	}
+}

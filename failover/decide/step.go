@@ -78,6 +78,8 @@ func (c *Core) Step(now cluster.Instant, wall int64, ev Event) []Action {
 		c.onDiskFailed(e)
 	case DiskStalled:
 		c.onDiskStalled(e)
+	case LogFailed:
+		c.logFailed = true
 	case ShuttingDown:
 		c.onShuttingDown(e)
 	case Draining:

@@ -44,7 +44,8 @@ type Needs struct {
 	checked standbyVerdict
 	network networkVerdict
 
-	judging        sync.Mutex              // serializes judgeNetwork, and guards recentFailures
+	judging        sync.Mutex              // serializes judgeNetwork, and guards the next two fields
+	passed         map[string]bool         // the check has succeeded, in any role, and has not reached its failure threshold since
 	recentFailures map[string]agent.Status // Since is when the check was last seen failing
 
 	verified, served *cluster.ServiceSpec // see verified.go

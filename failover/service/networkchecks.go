@@ -34,6 +34,7 @@ func (s *Runner) judgeNetwork() bool {
 	var v networkVerdict
 	now, checks := s.w.Now(), s.unpaused(spec.Checks)
 	lasting, recent := map[string]agent.Status{}, map[string]agent.Status{}
+	passed := map[string]bool{}
 	for _, k := range checks {
 		s.mu.Lock()
 		onTrial := s.onTrial(k.Name)
@@ -46,13 +47,14 @@ func (s *Runner) judgeNetwork() bool {
 		if c.State == agent.StateFailed && now.Sub(c.Since) >= remedy.Skew(&k) && !agent.NeedsVIP(spec, &k) {
 			lasting[k.Name] = c
 		}
-		if hasNotPassed(c) {
+		// A change of role restarts the checks. One lost packet must not count for more here than it does on the other nodes.
+		if passed[k.Name] = c.State != agent.StateFailed && (c.LastOK != 0 || d.passed[k.Name]); hasNotPassed(c) && !passed[k.Name] {
 			recent[k.Name] = agent.Status{Name: k.Name, State: agent.StateFailed, Output: c.Output, Since: now}
 		} else if last, ok := d.recentFailures[k.Name]; ok && now.Sub(last.Since) < remedy.Skew(&k) {
 			recent[k.Name] = last
 		}
 	}
-	d.recentFailures = recent
+	d.recentFailures, d.passed = recent, passed
 	_, v.leave = agent.Failed(lasting, checks, spec.Healthy, supervise.Active)
 	_, v.unfit = agent.Failed(recent, checks, spec.Healthy, supervise.Active)
 	return d.setNetworkVerdict(v)

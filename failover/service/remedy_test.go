@@ -126,6 +126,19 @@ func TestANodeIsReadyOnlyWhileItReachesTheGateway(t *testing.T) {
 	}
 }
 
+func TestOneLostPingAfterAChangeOfRoleDoesNotDisqualifyANode(t *testing.T) {
+	withRig(t, "", func(r *rig) {
+		r.trace()
+		r.useChecks(gatewayCheck)
+		r.result("gateway", agent.StateOK)
+		r.resetStandbyChecks()
+		r.onCheck(agent.Status{Name: "gateway", State: agent.StateFailing})
+		r.wantHealth("ready")
+		r.onCheck(agent.Status{Name: "gateway", State: agent.StateFailed})
+		r.wantHealth("failed")
+	})
+}
+
 func TestAStandbyWithTheSameDiskFailureIsNotReady(t *testing.T) {
 	withRig(t, "", func(r *rig) {
 		r.trace()

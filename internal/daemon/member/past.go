@@ -7,6 +7,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/raft"
+	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/base/rt"
 )
 
@@ -114,6 +115,15 @@ func (m *Member) logFailed(err error) {
 		}
 	} else if g := m.health.running(); g != nil {
 		g.AnnounceLogFailure()
+		m.endPins()
 	}
 	m.fatal(err)
+}
+
+// endPins gives the core a second to end its sticky states through the leader.
+func (m *Member) endPins() {
+	m.Step(decide.LogFailed{})
+	for end := time.Now().Add(time.Second); Ask(m, (*decide.Core).EndsPins) && time.Now().Before(end); {
+		time.Sleep(20 * time.Millisecond)
+	}
 }

@@ -373,7 +373,7 @@ func (m *Member) admit(ctx context.Context, r link.JoinRequest) (link.JoinAnswer
 		return link.JoinAnswer{}, link.ErrBadToken
 	}
 	if !known && pinned != "" {
-		return link.JoinAnswer{}, fmt.Errorf("%s. Move its services, or remove it with hanode member remove, before you replace it", pinned)
+		return link.JoinAnswer{}, fmt.Errorf("%s. Move its services or remove it from the cluster first; see hanode status", pinned)
 	}
 	if !known {
 		o, err := m.Commit(ctx, &state.Command{Who: "join", MemberAdd: &state.MemberAdd{TokenHash: h[:], Member: state.Member{ID: r.ID, Name: r.Name, Role: r.Role,

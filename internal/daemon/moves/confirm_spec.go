@@ -138,13 +138,27 @@ func (c *Change) revert(ctx context.Context) (string, error) {
 		return "", api.Refusal("rollback refused", why,
 			fmt.Sprintf("correct the spec with hanode spec edit, or review hanode spec revert %d --plan", c.Version-1))
 	}
-	// It has neither Remove nor Discard, and is refused if another spec has been applied since.
+	// It has no Discard, and is refused if another spec has been applied since.
 	out, err := c.m.Ops.Apply(ctx, api.ApplyRequest{Order: api.Order{Who: c.Who, Reason: fmt.Sprintf("%sversion %d", rollbackOf, c.Version)},
-		Text: c.spec.oldSource, SpecVersion: c.Version}, nil)
+		Text: c.spec.oldSource, SpecVersion: c.Version, Remove: c.spec.addedWithoutData()}, nil)
 	if err != nil {
 		return "", err
 	}
 	return fmt.Sprintf("The previous spec was restored as version %d", out.Spec), nil
+}
+
+func isStateless(s *cluster.ServiceSpec) bool {
+	return s != nil && !s.HasData() && !s.Hot() && s.Run != "everywhere"
+}
+
+// addedWithoutData names the new services that a rollback may remove again.
+func (s *specChange) addedWithoutData() (names []string) {
+	for i := range s.next.Services {
+		if v := &s.next.Services[i]; s.old.Service(v.Name) == nil && isStateless(v) && len(v.Disks)+len(v.Remotes) == 0 {
+			names = append(names, v.Name)
+		}
+	}
+	return names
 }
 
 // whyIrreversible protects data. New processes that serve clients may have written data that the old ones would not see.
@@ -155,10 +169,9 @@ func (s *specChange) whyIrreversible(st *api.Status) string {
 			return v.Name + " already serves clients with its new processes"
 		}
 	}
+	added := s.addedWithoutData()
 	for _, d := range spec.Diff(s.old, s.next) {
-		old := s.old.Service(d.Service)
-		stateless := old != nil && !old.HasData() && !old.Hot() && old.Run != "everywhere"
-		if !slices.Contains(revertible, d.Block()) && !(d.Block() == "nodes" && stateless) {
+		if !slices.Contains(revertible, d.Block()) && !(d.Block() == "nodes" && isStateless(s.old.Service(d.Service))) && !slices.Contains(added, d.Service) {
 			return "only an operator can revert the change of " + strings.TrimSpace(d.Service+" "+d.Key)
 		}
 	}

@@ -190,6 +190,9 @@ func withoutQuorumText(view *plan.View, f *plan.Service, pinned bool) string {
 		}
 	}
 	const text = "this node has no quorum and cannot start the service"
+	if pinned && f.Lock.Holder.Node == view.Self && f.Released && f.Why != "" {
+		return text + " again. It was stopped here because " + f.Why
+	}
 	if len(unreachable) == 0 {
 		return text
 	}

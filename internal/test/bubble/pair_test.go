@@ -1,8 +1,12 @@
 package bubble_test
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -250,5 +254,32 @@ func TestAStandbyThatOnlyHeartbeatsReachIsNotShownInSync(t *testing.T) {
 		unblockA()
 		unblockB()
 		awaitBothInSync(b)
+	})
+}
+
+// breakLog makes all further writes to a machine's Raft log fail.
+func breakLog(w *bubble.World, m *bubble.Machine) {
+	readOnly, err := os.Open(m.StateDir + "/raft/raft.db")
+	w.Must(err)
+	defer readOnly.Close()
+	open, err := filepath.Glob("/proc/self/fd/*")
+	w.Must(err)
+	for _, link := range open {
+		fd, _ := strconv.Atoi(filepath.Base(link))
+		if target, _ := os.Readlink(link); target == readOnly.Name() && fd != int(readOnly.Fd()) {
+			w.Must(syscall.Dup3(int(readOnly.Fd()), fd, syscall.O_CLOEXEC))
+		}
+	}
+}
+
+func TestAPinnedServiceFailsOverWhenTheLogOfItsNodeFails(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b := startPair(w, "")
+		w.Must(b.WriteFile("$DIR/db/f", "replicated"))
+		breakLog(w, b)
+		bubble.Do(a, api.OpService, api.ServiceRequest{Action: api.ActionClear, Service: "db"})
+		mentions(w, b.AwaitExit(), "cannot write")
+		wantActiveWithin(w, "a", 2*time.Second)
+		wantFile(w, a, "replicated")
 	})
 }

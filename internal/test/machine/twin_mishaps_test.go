@@ -59,8 +59,9 @@ const (
 )
 
 const (
-	quorumLost = "Loss of quorum"
-	coldStart  = "Cold start without a replica"
+	quorumLost    = "Loss of quorum"
+	daemonStalled = "A stalled daemon without a failover"
+	coldStart     = "Cold start without a replica"
 )
 
 // mishapShell has the functions that scripts can use. twinRig.sh and target.run set the variables.
@@ -128,6 +129,7 @@ END
 	{name: "pair-partitioned", layout: twoNodes, on: theStandby, lasts: 10, outside: silence},
 	{name: "pair-data-disk-stalls", layout: twoNodes, on: serving, lasts: 10, failsOver: true, outside: stallDataDisk},
 	{name: "pair-daemon-restarted", layout: twoNodes, on: theActive, host: restartDaemon},
+	{name: "pair-daemon-hangs", layout: twoNodes, on: theActive, lasts: 6, exception: daemonStalled, host: stallDaemon},
 	{name: "pair-active-loses-power", layout: twoNodes, on: serving, lasts: 3, outside: cutPower},
 }
 
@@ -150,8 +152,7 @@ var reportedMishaps = []mishap{
 		"postgres": {do: `job 'echo "insert into kept values (0)" | pgbench -n -f - -c 20 -T 60 -h $addr -U postgres postgres'`,
 			proof: `says pgbench pg -c 'select application_name from pg_stat_activity'`, undo: "endjob"}}},
 	{name: "daemon-restarted", report: "https://github.com/autobase-tech/autobase/issues/1440", on: theActive, host: restartDaemon},
-	{name: "daemon-hangs", report: "https://github.com/patroni/patroni/issues/2188", on: theActive, lasts: 8, host: scripts{
-		do: "daemon >/run/victim; kill -STOP $(</run/victim)", proof: "stopped $(</run/victim)", undo: "kill -CONT $(</run/victim) || true"}},
+	{name: "daemon-hangs", report: "https://github.com/patroni/patroni/issues/2188", on: theActive, lasts: 8, host: stallDaemon},
 
 	// Networks
 	{name: "networkd-restarted", report: "https://github.com/acassen/keepalived/issues/1385", on: serving, lasts: 5, host: scripts{
@@ -249,6 +250,7 @@ var (
 	hang  = allPrograms(scripts{do: "kill -STOP $pid; kill -STOP $pid $(pgrep -P $pid)", proof: "stopped $pid",
 		undo: "kill -CONT $pid $(pgrep -P $pid) || true"})
 	killChild     = scripts{do: "pgrep -o -P $pid >/run/victim$name; kill -KILL $(</run/victim$name)", proof: victimExited}
+	stallDaemon   = scripts{do: "daemon >/run/victim; kill -STOP $(</run/victim)", proof: "stopped $(</run/victim)", undo: "kill -CONT $(</run/victim) || true"}
 	restartDaemon = scripts{do: "daemon >/run/victim; systemctl restart $unit", proof: victimExited}
 )
 

@@ -146,8 +146,9 @@ func (b *Handlers) stopped(ctx context.Context, service, ordered string, p api.P
 		return s.State == api.StateStopped || kept != nil || unreachable != ""
 	})
 	if err == nil && unreachable != "" {
-		return &api.Error{Code: api.CodeFailed, What: service + " may still be running", Why: "it is pinned to " + unreachable + ", which is unreachable and has not received the stop",
-			Do: fmt.Sprintf("reconnect %s, which then stops it. If %[1]s is lost, power it off, and use hanode force or hanode member remove", unreachable)}
+		failure := &api.Error{Code: api.CodeFailed, What: service + " may still be running", Why: "it is pinned to " + unreachable + ", which is unreachable and has not received the stop",
+			Do: "bring back " + unreachable + ", which then stops it"}
+		return failure.Offer("to cancel the stop, so that hanode status shows how to take the service over,", api.OpService.Command(api.ServiceRequest{Action: api.ActionStart, Service: service}))
 	}
 	if err != nil || kept == nil {
 		return err
