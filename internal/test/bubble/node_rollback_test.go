@@ -124,7 +124,7 @@ func TestASpecIsRevertedIfItBreaksAnActiveService(t *testing.T) {
 		"slow start":   {typo + withVIP, "served again", 3, false},
 		"failed start": {pageCheck + badHook + withVIP, "served again", 3, false},
 		"policy stop":  {pageCheck + badHook + thenStop, "served again", 3, false},
-		"new service":  {typo + "}\nservice \"extra\" {\nnodes = [\"a\"]\n", "served again", 3, true},
+		"new service":  {typo + "}\nservice \"extra\" {\nnodes = [\"a\"]\n", "served again", 3, false},
 		"new volume":   {typo + withVolume, "hanode spec revert 1 --plan", 2, false},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -262,11 +262,13 @@ func breakLog(w *bubble.World, m *bubble.Machine) {
 	readOnly, err := os.Open(m.StateDir + "/raft/raft.db")
 	w.Must(err)
 	defer readOnly.Close()
+	log, err := readOnly.Stat()
+	w.Must(err)
 	open, err := filepath.Glob("/proc/self/fd/*")
 	w.Must(err)
 	for _, link := range open {
 		fd, _ := strconv.Atoi(filepath.Base(link))
-		if target, _ := os.Readlink(link); target == readOnly.Name() && fd != int(readOnly.Fd()) {
+		if target, err := os.Stat(link); err == nil && os.SameFile(target, log) && fd != int(readOnly.Fd()) {
 			w.Must(syscall.Dup3(int(readOnly.Fd()), fd, syscall.O_CLOEXEC))
 		}
 	}
