@@ -337,9 +337,10 @@ func (c *conns) left(out cluster.MemberSet) {
 	}
 }
 
-// Close ends the connection; the daemon's copy of the descriptor is gone already.
+// Close ends the connection; the daemon's copy of the descriptor is gone already. It sends no TLS close_notify, for which
+// crypto/tls would wait 5 s if the peer is unreachable and the socket is full. Writers may be waiting for the caller.
 func (s *streamConn) Close() error {
-	err := s.Conn.Close()
+	err := s.eager.Close()
 	s.once.Do(func() {
 		s.c.mu.Lock()
 		delete(s.c.open, s)

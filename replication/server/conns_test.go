@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"net"
 	"net/netip"
 	"testing"
 	"testing/synctest"
@@ -88,6 +89,29 @@ func TestConnectionsEndWithTheirPathOrWhenTheReplicaLeavesTheInSyncSet(t *testin
 		f.InSync = cluster.SetOf(1)
 		a.SetFacts(f)
 		wantEqual(t, "closed", ends[1].peerClosed(), true)
+	})
+}
+
+func TestConnectionsEndWhenTheActiveNodeContinuesAlone(t *testing.T) {
+	withTLSNodes(t, func(t *testing.T, a, b *tlsNode, f cluster.Facts) {
+		end := a.give(Conn{ID: 1, Peer: 2})
+		noErr(t, b.Give(Conn{Incoming: true}, end))
+		a.wantCounts(1, 1, 0)
+		f.Sticky, f.Alone = true, f.Gen+1
+		a.SetFacts(f)
+		wantEqual(t, "closed", end.peerClosed(), true)
+	})
+}
+
+func TestClosingAConnectionDoesNotWaitForThePeer(t *testing.T) {
+	withTLSNodes(t, func(t *testing.T, a, b *tlsNode, _ cluster.Facts) {
+		near, far := net.Pipe() // it has no buffer, like a socket that is full
+		defer far.Close()
+		go b.eng.h.conns.greet(Conn{Incoming: true}, far)
+		noErr(t, a.eng.h.conns.greet(Conn{Peer: 2}, near))
+		began := time.Now()
+		(<-a.eng.conns).Close()
+		wantEqual(t, "duration", time.Since(began), time.Duration(0))
 	})
 }
 

@@ -267,7 +267,11 @@ func (h *host) setFacts(f cluster.Facts) {
 	h.facts = f
 	h.mu.Unlock()
 	h.eng.SetFacts(f)
-	if out := was.InSync &^ f.InSync; out != 0 && was.Epoch == f.Epoch && f.Holder == h.start.Self {
+	out := was.InSync &^ f.InSync
+	if was.Alone == 0 && f.Alone != 0 {
+		out = was.InSync
+	}
+	if out != 0 && was.Epoch == f.Epoch && f.Holder == h.start.Self {
 		h.conns.left(out)
 	}
 }

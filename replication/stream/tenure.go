@@ -161,6 +161,7 @@ func (s *Stream) storeAlone(f insync.Flag) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.performLocked(s.active.AloneStored(f))
+	s.followers.noteSpareLocked()
 	s.log.wakeWaitersLocked()
 }
 
