@@ -23,6 +23,7 @@ func (b *Beat) room() int { return min(frameRoom, (1160-heardBytes*len(b.Heard))
 
 // beat tells all members that this one lives.
 func (c *Core) beat() {
+	c.noteReadyMembers()
 	b := Beat{Inc: c.cfg.Inc, Leader: c.leader, Joins: true, Leaving: c.shutdown.leaving(), Stopping: c.shutdown.stopping, Alone: c.WritesAlone(c.self)}
 	for n := range c.peers {
 		if p := &c.peers[n]; p.heard != 0 {

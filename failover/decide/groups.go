@@ -17,6 +17,7 @@ type grouping struct {
 	dependents []*service // those that stop before it
 
 	agreement ticket.Agreement
+	seenReady bool // while it was in a group, by this run of the daemon
 
 	ranAt cluster.Instant // when a member last ran during the present move to the other site; 0: there is no such move
 }
@@ -30,7 +31,7 @@ func (c *Core) group(v *service) *grouping {
 	if g.of == all {
 		return g
 	}
-	*g = grouping{of: all, agreement: g.agreement}
+	*g = grouping{of: all, agreement: g.agreement, seenReady: g.seenReady}
 	spec := c.spec(v)
 	if spec == nil {
 		return g
@@ -71,13 +72,22 @@ func (c *Core) running(v *service) bool {
 	return running
 }
 
+// noteReadyMembers runs once per heartbeat.
+func (c *Core) noteReadyMembers() {
+	for _, v := range c.svcs {
+		if g := c.group(v); !g.seenReady && len(g.siblings) > 0 {
+			g.seenReady, _ = c.activeReport(v)
+		}
+	}
+}
+
 // siblings tells the plan of the other members of a service's group.
 func (c *Core) siblings(v *service) (out []plan.Sibling) {
 	for _, o := range c.group(v).siblings {
 		s := c.rec(o)
 		ready, _ := c.activeReport(o)
 		out = append(out, plan.Sibling{Name: s.Name, Ticket: s.Lock.Ticket, First: c.spec(v).StartsAfter(c.spec(o)), Ready: ready && !s.Stopped, Stopped: s.Stopped,
-			Waived: s.Stopped && c.vacatedWhileRunning(c.rec(v))})
+			Waived: s.Stopped && c.vacatedWhileRunning(c.rec(v)), NeverReady: v.group.seenReady && !o.group.seenReady})
 	}
 	return out
 }

@@ -14,6 +14,8 @@ type Sibling struct {
 	Ready   bool // its active node is reachable, and reports it as ready
 	Stopped bool
 	Waived  bool // it is stopped, and this service ran until a site move ended its tenure
+
+	NeverReady bool // this service has been seen ready, but that member never has, for example because it is new
 }
 
 // ReasonStartOrder is why a service that runs is not protected: it would have to wait for another member of its group.
@@ -23,10 +25,11 @@ const ReasonStartOrder = "start-order"
 const KindSiteMove = "site-switchover"
 
 // awaited names a member of the group that must become ready before the service is granted, or returns "".
-// A stopped member does not delay a failover or the rollback of a site move, because the service was running without it.
+// A member that is stopped or has never been ready does not delay a failover or the rollback of a site move, because the service
+// was running without it.
 func (s *Service) awaited(failover bool) string {
 	for _, o := range s.Siblings {
-		if o.First && !o.Ready && !(failover && o.Stopped) && !o.Waived {
+		if o.First && !o.Ready && !(failover && (o.Stopped || o.NeverReady)) && !o.Waived {
 			return o.Name
 		}
 	}

@@ -47,7 +47,7 @@ func Removal(c *snapshot.Snapshot, what, name string, drainsFirst bool) error {
 	}
 	rest := st.Group.Voters().Without(m.No)
 	switch alive := rest & up; {
-	case !drainsFirst && servesHere(c, name):
+	case !drainsFirst && servesHere(c, name, what == "removal"):
 		return stillActive(refused, st, m, up.Has(m.No))
 	case !drainsFirst && st.WhyNotRemovable(m) != "":
 		return api.RefusalUntilFenced(refused, st.WhyNotRemovable(m), name)
@@ -95,10 +95,12 @@ func KeptOnlyOn(st *state.State, node string) (services []string) {
 
 // servesHere reports whether a member is the active of a service that is to run at this site.
 // The last active of a service that has moved to the other site may be removed: that ends its tenure.
-func servesHere(c *snapshot.Snapshot, name string) bool {
+// If the operator must confirm that the member is off, its pinned services do not count either, because they never fail over.
+func servesHere(c *snapshot.Snapshot, name string, confirms bool) bool {
 	st := c.State()
 	for i := range st.Services {
-		if s := &st.Services[i]; st.MemberName(s.Lock.Holder.Node) == name && s.Lock.Holder.Node != 0 && !s.Stopped && !s.Lock.Ticket.Elsewhere() {
+		if s := &st.Services[i]; st.MemberName(s.Lock.Holder.Node) == name && s.Lock.Holder.Node != 0 && !s.Stopped && !s.Lock.Ticket.Elsewhere() &&
+			!(confirms && MayRunAlone(c, s)) {
 			return true
 		}
 	}

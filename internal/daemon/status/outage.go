@@ -55,6 +55,9 @@ func outageOf(self string, c *snapshot.Detail, view *plan.View, s *state.Service
 		failover.CachesLost = plan.WhyAllLostWrites(&s.Lock)
 	}
 	o := &outage{cluster: c, service: s.Name, self: self, nodes: f.Spec.Nodes, inSync: inSyncNames(st, s), hasData: s.Lock.Data, loss: failover.Loss()}
+	if s.Lock.Sticky { // force needs its name even if it has been removed
+		o.lastActive = st.MemberName(s.Lock.Holder.Node)
+	}
 	for i := range st.Members {
 		m := &st.Members[i]
 		if m.Removed {

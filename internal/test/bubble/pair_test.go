@@ -285,3 +285,15 @@ func TestAPinnedServiceFailsOverWhenTheLogOfItsNodeFails(t *testing.T) {
 		wantFile(w, a, "replicated")
 	})
 }
+
+func TestAPinnedNodeThatIsOffCanBeRemovedWithItsServices(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b := startPairWithoutData(w)
+		w.Kill(b)
+		time.Sleep(5 * time.Second)
+		bubble.Do(a, api.OpMemberRemove, api.MemberRequest{Name: "b", VerifiedOff: []string{"b"}})
+		command, _ := a.Service("db").Remedy.Operation()
+		bubble.Do(a, api.OpForce, command.Request.(api.ForceRequest))
+		awaitActive(w, "a")
+	})
+}

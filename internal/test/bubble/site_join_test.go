@@ -95,3 +95,19 @@ func TestANewMemberFailsOverWithItsGroupOnceItHasAReplica(t *testing.T) {
 		}
 	})
 }
+
+func TestANewMemberThatNeverStartsDoesNotBlockALocalFailover(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		w.OnProgram("never", func(bubble.Call) (int, string) { return 1, "not ready" })
+		a, b, _ := startDB(w, "", "")
+		a.Apply(dbSpec(`after = ["extra"]`, `service "extra" {
+			nodes = ["a", "b"]
+			process "main" { start = ["/bin/true"] }
+			check "up" { exec = ["/bin/true", "never"] }
+		}`))
+		time.Sleep(5 * time.Second)
+		mentions(w, b.Service("db").IfActiveFails, "automatic failover to b")
+		w.Kill(a)
+		wantActiveWithin(w, "b", 2*time.Second)
+	})
+}

@@ -194,7 +194,7 @@ var reportedMishaps = []mishap{
 		host: stepClock("$([ $host = b ] && echo 86400 || echo 3600)")},
 	{name: "conntrack-table-full", report: "https://github.com/kubernetes/kubernetes/issues/71261", layout: ownKernels, on: allServers, lasts: 8,
 		host: scripts{
-			prepare: "ownkernel; nft 'add table inet ct; add chain inet ct in { type filter hook input priority 0; }; add rule inet ct in ct state new'",
+			prepare: "ownkernel; nft 'add table inet track; add chain inet track in { type filter hook input priority 0; }; add rule inet track in ct state new'",
 			// The kernel does not evict established connections, so these keep the table above its new limit.
 			do: `ownkernel; dmesg -C; python3 -c 'if 1:
 				import os, socket, time

@@ -153,6 +153,9 @@ func (b *Handlers) maintenanceWarning(name string) []string {
 	if m := st.MemberByName(name); m == nil || !reachable.Has(m.No) || plan.Survives(&st.Group, reachable, m.No) {
 		return nil
 	}
+	if st.Group.Voters().Len() == 1 {
+		return []string{"only " + name + " votes, so while it is offline, only pinned services keep running, and no service can start or move"}
+	}
 	do := "Add members until there are three voters"
 	if len(missing) > 0 {
 		do = "Bring back " + strings.Join(missing, " or ")
