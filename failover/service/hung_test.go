@@ -23,15 +23,17 @@ func (p *stopRecorder) StopHung(context.Context) error {
 
 func (p *stopRecorder) Start(context.Context, string, cluster.Epoch) error { return context.Canceled }
 
-func TestOnlyAFailoverOfAHungServiceShortensTheStop(t *testing.T) {
+func TestOnlyAFailoverOfAHungOrFullServiceShortensTheStop(t *testing.T) {
 	for _, c := range []struct {
-		name                       string
-		noResponse, givenUp, toEnd bool
-		want                       bool
+		name                             string
+		noResponse, givenUp, toEnd, full bool
+		want                             bool
 	}{
 		{name: "failover without a response", noResponse: true, givenUp: true, want: true},
 		{name: "failover after an error response", givenUp: true},
 		{name: "switchover while restarts remain", noResponse: true},
+		{name: "move from a full disk", full: true, want: true},
+		{name: "stop on a full disk", full: true, toEnd: true},
 		{name: "stop by an operator", noResponse: true, givenUp: true, toEnd: true},
 	} {
 		procs := new(stopRecorder)
@@ -40,6 +42,9 @@ func TestOnlyAFailoverOfAHungServiceShortensTheStop(t *testing.T) {
 		s.epoch.Store(1)
 		s.checks = map[string]agent.Status{"page": {Name: "page", State: agent.StateFailed, Hung: c.noResponse}}
 		s.health.byCheck = c.givenUp
+		if c.full {
+			s.Needs.SetFull(s.w.Now().Add(-fullLasts), "full")
+		}
 		if err := s.makeReadyToMove(t.Context(), orderPrepare{epoch: 1, stop: c.toEnd}); err != nil || procs.hung != c.want {
 			t.Errorf("%s: stopped as hung: %v, %v", c.name, procs.hung, err)
 		}

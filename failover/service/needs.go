@@ -17,8 +17,9 @@ const (
 	lookStale = 30 * time.Second // a look that takes longer hangs, and so would a takeover
 	cutLasts  = 1500 * time.Millisecond
 	backLasts = 2 * time.Second // a network that comes and goes is none to move to
-	// fullLasts is for how long the active's disk must have been full for the service to go where there is room.
-	fullLasts = cutLasts
+	// fullLasts is for how long the active's disk must have been full for the service to go where there is room. By then, a standby
+	// whose disk filled up at the same time has reported that.
+	fullLasts = LookAgain + 750*time.Millisecond
 )
 
 // Needs is what a service lacks on this node. The node looks, whether the service runs here or not, and says here what it has found.

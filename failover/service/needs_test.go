@@ -12,8 +12,8 @@ import (
 func TestTheServiceOfAFullDiskGoesOnlyWhenThatLasts(t *testing.T) {
 	var d Needs
 	now := cluster.Instant(1e9)
-	if !d.SetFull(now, "full") || d.noRoom(now) != "" {
-		t.Error("it would go at once")
+	if !d.SetFull(now, "full") || d.noRoom(now.Add(LookAgain)) != "" {
+		t.Error("it would go before the standby has checked its own disk")
 	}
 	if now = now.Add(fullLasts); d.noRoom(now) != "full" {
 		t.Error("it stays for ever")

@@ -35,7 +35,8 @@ func (s *Runner) makeReadyToMove(ctx context.Context, o orderPrepare) error {
 	}
 	if !s.Spec().Hot() || o.stop {
 		stop := s.procs.Stop
-		if !o.stop && s.isHung() {
+		// A database cannot finish its shutdown on a full disk, and would wait for space while it serves nobody.
+		if !o.stop && (s.isHung() || s.Needs.noRoom(s.w.Now()) != "") {
 			stop = s.procs.StopHung
 		}
 		if err := s.stopUsing(ctx, stop); err != nil {
