@@ -416,6 +416,8 @@ func (v *View) rank(s *Service, m *Member, name string, place int) (string, int)
 		return name + " is shutting down", 0
 	case m.Deaf:
 		return name + " cannot receive heartbeats from a majority of the members (check its network and firewall)", 0
+	case s.Lock.Sticky && v.Member(h.Node) == nil:
+		return name + " cannot take over automatically because the service was pinned to a node that has been removed", 0
 	case s.Lock.Sticky && m.No != h.Node:
 		return fmt.Sprintf("%s cannot take over because the service is pinned to %s, which may still be serving alone", name, v.name(h.Node)), 0
 	case s.Lock.Sticky && m.Inc == h.Inc && !s.Released:

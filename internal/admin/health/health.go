@@ -64,7 +64,7 @@ func Of(s *api.Status, v *api.Service) Row {
 		r.State = "away (" + v.Site + ")"
 	case v.State == api.StateStarting && r.unconfirmed(): // the daemon reports this state until it learns that the service is ready
 		r.State = unknown
-	case v.State == api.StateFailed && (v.Remote != nil && v.Remote.MayServe || v.PinnedTo != "" && r.Clients == api.ClientsUnknown):
+	case v.State == api.StateFailed && (v.Remote != nil && v.Remote.MayServe || v.PinnedTo != "" && v.PinnedTo != s.Node && r.Clients == api.ClientsUnknown):
 		r.State = unknown
 	case v.Recovering:
 		r.State = "recovering"

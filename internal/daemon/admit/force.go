@@ -1,4 +1,4 @@
-// Package admit decides whether force, recover and the removal of a member are accepted. Their handlers ask it,
+// Package admit decides whether force, recover, the removal of a member and the change of a pinned service are accepted. Their handlers ask it,
 // and so does the code that recommends them, which therefore cannot recommend what a handler refuses.
 //
 // It is pure.

@@ -297,3 +297,15 @@ func TestAPinnedNodeThatIsOffCanBeRemovedWithItsServices(t *testing.T) {
 		awaitActive(w, "a")
 	})
 }
+
+func TestAServiceOnAnUnreachablePinnedNodeKeepsItsAddress(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b := startPairWithoutData(w)
+		a.Apply(dbSpec(withVIP, ""))
+		awaitBothInSync(a)
+		w.Isolate(b)
+		time.Sleep(3 * time.Second)
+		_, err := bubble.Try(a, api.OpApply, api.ApplyRequest{Text: strings.Replace(dbSpec("", ""), `"a", "b"`, `"a"`, 1)})
+		mentions(w, err, "may still be running it with the old spec")
+	})
+}

@@ -14,6 +14,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/claim"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/admit"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/membership"
@@ -66,6 +67,9 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 	}
 	notes, err := b.checkVolumeChanges(&in, next)
 	if err != nil {
+		return nil, err
+	}
+	if err := admit.SpecChanges(b.Cluster.Snapshot(), next); err != nil {
 		return nil, err
 	}
 	if err := b.addressesFree(ctx, now, next, file); err != nil {
