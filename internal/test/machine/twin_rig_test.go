@@ -181,7 +181,7 @@ func (r *twinRig) bootContainers(t *testing.T, bin string, names []string) (host
 }
 
 func (r *twinRig) bootVMs(t *testing.T, bin string, names []string) (hosts []*twinHost) {
-	slowdown, err := strconv.Atoi(cmp.Or(os.Getenv("HANODE_VMS_SLOWDOWN"), "6"))
+	slowdown, err := strconv.Atoi(cmp.Or(os.Getenv("HANODE_VMS_SLOWDOWN"), "10"))
 	require(t, err)
 	n := vm.New(t, vm.Config{Packages: []string{"mariadb-server", "redis-server", "nginx-light"},
 		Files: []string{bin + "/hanode", bin + "/witness"}, Slowdown: slowdown})
