@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -61,7 +62,7 @@ const (
 const (
 	quorumLost    = "Loss of quorum"
 	daemonStalled = "A stalled daemon without a failover"
-	coldStart     = "Cold start without a replica"
+	coldStart     = "Cold start"
 )
 
 // mishapShell has the functions that scripts can use. twinRig.sh and target.run set the variables.
@@ -183,7 +184,8 @@ var reportedMishaps = []mishap{
 	// Machines
 	activeLosesPower,
 	{name: "standby-loses-power", report: "https://github.com/patroni/patroni/issues/2375", on: theStandby, lasts: 5, outside: cutPower},
-	{name: "all-lose-power", report: "https://github.com/sorintlab/stolon/issues/322", on: allHosts, lasts: 1, outside: cutPower},
+	{name: "all-lose-power", report: "https://github.com/sorintlab/stolon/issues/322", on: allHosts, lasts: 1,
+		exception: coldStart, outside: untilJournalsAreChecked(cutPower)},
 	{name: "active-paused", report: "https://github.com/paunin/PostDock/issues/146", on: serving, lasts: 5, outside: pauseMachines},
 	{name: "standby-paused", report: "https://github.com/patroni/patroni/issues/3407", on: theStandby, lasts: 5, outside: pauseMachines},
 
@@ -236,7 +238,7 @@ var everydayMishaps = []mishap{
 	{name: "standby-disk-full", on: theStandby, lasts: 8, host: fill("/var/lib")},
 	{name: "standby-disk-stalls", on: theStandby, lasts: 10, outside: stallDataDisk},
 	{name: "witness-loses-power", on: theWitness, lasts: 7, noRestart: true, outside: cutPower},
-	{name: "standby-boots-late", on: allHosts, lasts: 10, exception: coldStart, outside: delayStandbyBoot},
+	{name: "standby-boots-late", on: allHosts, lasts: 10, exception: coldStart, outside: untilJournalsAreChecked(delayStandbyBoot)},
 	{name: "all-paused", on: allHosts, lasts: 3, outside: pauseMachines},
 }
 
@@ -347,6 +349,20 @@ func pauseMachines(t *testing.T, r *twinRig, ms []*Machine, d time.Duration) {
 func cutPower(t *testing.T, r *twinRig, ms []*Machine, d time.Duration) {
 	powerOff(t, r, ms, d)
 	bootAll(t, ms)
+}
+
+// untilJournalsAreChecked extends a power cut by the wait that the exception for a cold start covers.
+func untilJournalsAreChecked(fault outsideFault) outsideFault {
+	return func(t *testing.T, r *twinRig, ms []*Machine, d time.Duration) {
+		fault(t, r, ms, d)
+		script := "journalctl -b -u hanode >/run/log.txt"
+		for _, p := range r.programs {
+			if strings.Contains(p.spec, "\n  volume ") {
+				script += `; grep -q 'the volume server is ready" service=` + p.service + " ' /run/log.txt"
+			}
+		}
+		require(t, concurrently([]*twinHost{r.a, r.b}, func(h *twinHost) error { return r.retry(5, func() error { return r.sh(h, nil, script) }) }))
+	}
 }
 
 // delayStandbyBoot cuts the power of all hosts, and boots the standby d after the others.
