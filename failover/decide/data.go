@@ -269,7 +269,7 @@ func (c *Core) lost(v *service, n cluster.MemberNo) string {
 		return fmt.Sprintf("%s cannot store further writes: %s", name, r.Failed)
 	case own >= beats && (wait > 0 || own >= lostStream):
 		return fmt.Sprintf("%s has been unreachable from %s for %s and its replica is not responding", name, c.st.MemberName(c.self), min(own, time.Hour).Round(time.Millisecond))
-	case wait >= c.streamLimit(v) && !c.keepsStalledStandby(v, n, wait):
+	case wait >= c.streamLimit(v) && !c.keepsStalledStandby(v, wait):
 		return fmt.Sprintf("the replica on %s has not responded for %s", name, wait.Round(time.Millisecond))
 	}
 	return ""

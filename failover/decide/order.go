@@ -258,7 +258,9 @@ func (c *Core) tendOrder(v *service) {
 		case v.askAgain != 0 && c.now >= v.askAgain:
 			c.prepare(v)
 		case v.drained != 0 && c.now.Sub(v.drained) > unstickWait && o.What == "stop": // it must not run again, and no other node needs it
-			c.end(v, o.Reason, false)
+			if c.end(v, o.Reason, false); v.releasing != nil {
+				v.releasing.What, v.releasing.By, v.releasing.Flushed = o.What, clip(o.By, 100), true
+			}
 		case v.drained != 0 && c.now.Sub(v.drained) > unstickWait:
 			c.abort(v, fmt.Errorf("%s is pinned to this node, and too few members are reachable to release it", c.name(v)))
 		}

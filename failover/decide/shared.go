@@ -74,7 +74,6 @@ func (c *Core) sharesHang(v *service, successor *plan.Member) bool {
 }
 
 // keepsStalledStandby reports whether a standby stays in sync because this node could not write without it either.
-func (c *Core) keepsStalledStandby(v *service, n cluster.MemberNo, waited time.Duration) bool {
-	bothStalled := v.report.DiskStalled && c.peers[n].said[v.no].DiskStalled
-	return c.now < v.data.keepStandbysUntil || bothStalled && waited < 2*c.streamLimit(v) // until this node's stall counts as a hang
+func (c *Core) keepsStalledStandby(v *service, waited time.Duration) bool {
+	return c.now < v.data.keepStandbysUntil || v.report.DiskStalled && waited < 2*c.streamLimit(v) // until this node's stall counts as a hang
 }

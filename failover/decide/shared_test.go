@@ -54,3 +54,11 @@ func TestAStandbyThatStalledFirstStaysInSyncForAWhile(t *testing.T) {
 		t.Errorf("after 2.3 s: %v; after 4 s: %v", early, late)
 	}
 }
+
+func TestANodeWhoseDiskStallsKeepsItsStandbyUntilTheHangIsReported(t *testing.T) {
+	k := dataBench(t)
+	k.step(DiskStalled{Service: 1, Stalled: true})
+	if d := degrades(k.step(waitingForB(2100))); len(d) != 0 {
+		t.Errorf("the only successor was dropped: %v", d)
+	}
+}

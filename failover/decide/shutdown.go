@@ -135,7 +135,7 @@ func (c *Core) finishStop(v *service) bool {
 			c.prepare(v)
 		}
 		return c.now.Sub(v.order.at) > Patience(spec, false)
-	case c.shutdown.leaving() && c.rec(v).Lock.Sticky && c.mayUnstick(v): // a standby may become able to take over later
+	case !f.failed && c.shutdown.leaving() && c.rec(v).Lock.Sticky && c.mayUnstick(v): // a standby may become able to take over later
 		c.unstick(v)
 	case f.failed, f.recorded, spec == nil, len(spec.Volumes) == 0, c.QuorumLost(c.now) > c.timing.TTL:
 		return true

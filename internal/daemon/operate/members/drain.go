@@ -136,7 +136,7 @@ func (b *Handlers) refuseDrain(ctx context.Context, r api.MemberRequest, leaving
 
 // maintenanceWarning applies if the maintenance that usually follows a drain would stop a service or leave no quorum.
 func (b *Handlers) maintenanceWarning(name string) []string {
-	if why := b.whyPinned(name); why != "" {
+	if why := whyPinned(b.Cluster.Snapshot(), name); why != "" {
 		return []string{why + ". Nothing moves until it is reachable again"}
 	}
 	c := b.Cluster.Snapshot()

@@ -11,6 +11,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/admit"
 	"github.com/hanode/hanode/internal/daemon/inventory"
+	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/internal/daemon/status"
 	"github.com/hanode/hanode/replication/loss"
 )
@@ -22,8 +23,7 @@ type removal struct {
 }
 
 // whyPinned returns why an unreachable member must be confirmed to be off before it is removed, or "".
-func (b *Handlers) whyPinned(name string) string {
-	c := b.Cluster.Snapshot()
+func whyPinned(c *snapshot.Snapshot, name string) string {
 	if m := c.State().MemberByName(name); m == nil || m.No == c.Self() || c.Alive(m.No) {
 		return ""
 	}
@@ -31,8 +31,8 @@ func (b *Handlers) whyPinned(name string) string {
 }
 
 // refusePinned also refuses a replacement, because a token cannot carry the confirmation.
-func (b *Handlers) refusePinned(what, name string) error {
-	why := b.whyPinned(name)
+func refusePinned(c *snapshot.Snapshot, what, name string) error {
+	why := whyPinned(c, name)
 	if why == "" {
 		return nil
 	}
