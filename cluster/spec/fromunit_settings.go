@@ -208,7 +208,7 @@ func (c *converter) limits() {
 			n, wrong := parseSize(m[1] + strings.TrimPrefix(m[2]+"iB", "i"))
 			if wrong == nil && n > 0 && processBlock().key("memory_max").within(n) {
 				c.process.MemoryMax = n
-				c.record(c.last("MemoryMax"), UnitDiffers, "converted to memory_max, which requires systemd 254 or later and DelegateSubgroup=daemon in a drop-in for hanode.service")
+				c.record(c.last("MemoryMax"), UnitDiffers, "converted to memory_max, which requires the memory controller of cgroup v2")
 			}
 		}
 	}

@@ -73,7 +73,7 @@ func processBlock() *Block {
 				Level: 4, Scope: PerBlock, ungated: true, field: at(func(p *P) any { return &p.RuntimeDir })},
 			{Name: "capabilities", Type: List, Values: cluster.Capabilities, NotWith: agents, Class: NeedsStop, Example: `["CAP_NET_BIND_SERVICE"]`, Doc: "Linux capabilities that the process keeps when it runs as a user other than root.",
 				Level: 4, Scope: PerBlock, ungated: true, field: at(func(p *P) any { return &p.Capabilities })},
-			{Name: "memory_max", Type: Size, Min: 1 << 20, Max: 1 << 50, NotWith: []string{"systemd"}, Class: NeedsStop, Example: `"4GiB"`, Doc: "Memory limit of the process and its children. 0 means unlimited. Under systemd, it requires version 254 or later and `DelegateSubgroup=daemon` in a drop-in for hanode.service.",
+			{Name: "memory_max", Type: Size, Min: 1 << 20, Max: 1 << 50, NotWith: []string{"systemd"}, Class: NeedsStop, Example: `"4GiB"`, Doc: "Memory limit of the process and its children. 0 means unlimited. It requires the memory controller of cgroup v2.",
 				Level: 3, Scope: PerBlock, field: at(func(p *P) any { return &p.MemoryMax })},
 			{Name: "files_max", Type: Int, Max: 1 << 30, NotWith: []string{"systemd"}, Class: NeedsStop, Example: "65536", Doc: "Maximum number of open files. 0 keeps the system default.",
 				Level: 3, Scope: PerBlock, field: at(func(p *P) any { return &p.FilesMax })},

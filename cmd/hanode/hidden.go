@@ -1,6 +1,7 @@
 package main
 
 import (
+	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/daemon/sandbox"
 	"github.com/hanode/hanode/replication/recorder"
 )
@@ -14,7 +15,8 @@ func (e *env) child(args []string) (func() int, bool) {
 	if args[0] == "demo" && e.demoMain != nil {
 		return func() int { return e.demoMain(args[1:]) }, true
 	}
-	f := map[string]func([]string) int{"exec-child": e.execChild, "guard": e.guard, "volume-server": e.volumeServer, recorder.Subcommand: recorder.Main, sandbox.Command: sandbox.Main}[args[0]]
+	f := map[string]func([]string) int{"exec-child": e.execChild, "guard": e.guard, "volume-server": e.volumeServer, recorder.Subcommand: recorder.Main, sandbox.Command: sandbox.Main,
+		cgroup.ResetCommand: func([]string) int { return status(cgroup.Reset()) }}[args[0]]
 	if f == nil {
 		return nil, false
 	}

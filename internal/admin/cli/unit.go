@@ -16,8 +16,8 @@ const (
 )
 
 // separateLimits lets the daemon set limits for each service. One service may use three quarters of TasksMax, which leaves
-// systemd's default of 15% for the rest. systemd before 254 ignores DelegateSubgroup, so TasksMax must still protect the machine.
-const separateLimits = "DelegateSubgroup=daemon\nTasksMax=60%\n"
+// systemd's default of 15% for the rest. internal/base/cgroup/subgroup.go explains the other two settings.
+const separateLimits = "Environment=HANODE_SUBGROUP=1\nExecStopPost=-/usr/bin/hanode reset-cgroup\nTasksMax=60%\n"
 
 // Unit is a systemd unit of one of the daemons.
 type Unit struct {

@@ -9,8 +9,8 @@
 //	<own>/hanode-<node>/<service>/run/<process>    programs; killed and frozen with the service
 //
 // A child is born into its group by CLONE_INTO_CGROUP, and moves itself from born to run. A Watcher follows the processes
-// that leave (adopt.go). Apart from that, the package never moves a process and never writes to a group that it did not
-// make, except to pass a controller down.
+// that leave (adopt.go). Apart from that and the daemon itself (subgroup.go), the package never moves a process. It writes to
+// a group that it did not make only to enable or disable a controller.
 //
 // # Why it is correct
 //

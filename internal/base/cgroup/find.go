@@ -91,8 +91,8 @@ func OpenPath(p string) (*Root, error) {
 }
 
 func openBelow(own, name string) (*Root, error) {
-	// systemd's DelegateSubgroup=daemon: the unit's own cgroup is one above, and only there controllers can be passed on.
-	if filepath.Base(own) == "daemon" && isCgroup2(filepath.Dir(own)) == nil && unix.Access(filepath.Dir(own), unix.W_OK) == nil {
+	// After EnterSubgroup or systemd's DelegateSubgroup=daemon, only the unit's cgroup one level up can pass controllers on.
+	if filepath.Base(own) == daemonGroup && isCgroup2(filepath.Dir(own)) == nil && unix.Access(filepath.Dir(own), unix.W_OK) == nil {
 		own = filepath.Dir(own)
 	}
 	dir := filepath.Join(own, name)

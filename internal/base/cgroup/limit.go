@@ -9,6 +9,8 @@ import (
 	"strings"
 )
 
+const updateUnit = "add Environment=" + SubgroupVariable + "=1 and ExecStopPost=-/usr/bin/hanode " + ResetCommand + " to hanode.service and restart it"
+
 // LimitMemory sets the hard limit (memory.max, bytes) of all processes of g together. Where the memory controller is not
 // on cgroup v2 it is refused with the reason: a limit that is only believed in is worse than none, and the limits of
 // setrlimit(2) count something else (address space, one process).
@@ -39,7 +41,7 @@ func (g *Group) LimitTasks() error {
 	}
 	// The kernel would accept this controller and make top a thread root, whose child cgroups cannot have processes.
 	if hasOwnProcesses(top) {
-		return fmt.Errorf("the daemon runs directly in the cgroup %s; separate limits require systemd 254 or later and DelegateSubgroup=daemon", top)
+		return fmt.Errorf("the daemon runs directly in the cgroup %s; %s", top, updateUnit)
 	}
 	if err := g.root.enable("pids", g.Path()); err != nil {
 		return err
@@ -56,7 +58,7 @@ func (r *Root) enable(controller, dir string) error {
 		}
 	}
 	if err := write(parent, "cgroup.subtree_control", "+"+controller); err != nil {
-		return fmt.Errorf("cannot enable the %s controller: %w (this fails if the cgroup contains processes; set Delegate=yes and DelegateSubgroup=daemon in the unit)", controller, err)
+		return fmt.Errorf("cannot enable the %s controller: %w (this fails if the cgroup contains processes); %s", controller, err, updateUnit)
 	}
 	return nil
 }
@@ -70,8 +72,7 @@ func (g *Group) CanLimitMemory() error {
 		return fmt.Errorf("a memory limit requires the cgroup v2 memory controller, but %s has only %v; boot with systemd.unified_cgroup_hierarchy=1, or remove memory_max",
 			filepath.Dir(g.root.dir), g.root.report.Controllers)
 	case hasOwnProcesses(filepath.Dir(g.root.dir)):
-		return fmt.Errorf("cannot limit memory because the daemon runs directly in the cgroup %s; with systemd 254 or later, set DelegateSubgroup=daemon in a drop-in for hanode.service "+
-			"and restart it; otherwise run the program as a systemd unit with MemoryMax=, or remove memory_max", filepath.Dir(g.root.dir))
+		return fmt.Errorf("cannot limit memory because the daemon runs directly in the cgroup %s; %s, or remove memory_max", filepath.Dir(g.root.dir), updateUnit)
 	}
 	return nil
 }

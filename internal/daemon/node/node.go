@@ -184,6 +184,9 @@ func New(cfg Config) (_ *Node, err error) {
 
 // openHost opens the cgroups, the gate and the addresses, and prepares real-time scheduling.
 func (n *Node) openHost() (err error) {
+	if err := cgroup.EnterSubgroup(); err != nil {
+		n.log.Warn("services cannot have limits of their own", "why", err)
+	}
 	if n.root, err = cgroup.Open(cgroup.Options{Name: n.dir.Identity.Name}); err != nil {
 		return err
 	}

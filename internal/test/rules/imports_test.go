@@ -236,7 +236,7 @@ var mayImport = map[string][]string{
 
 	"cmd/hanode": {"cluster", "replication/recorder", "failover/power", "failover/supervise", "replication/server", "internal/api", "internal/admin/cli",
 		"internal/admin/examples", "internal/daemon/guard", "internal/admin/import", "internal/daemon/member", "internal/daemon/node",
-		"internal/daemon/operate/specs", "internal/base/pki", "internal/base/smallfile", "internal/daemon/platform", "internal/admin/action",
+		"internal/daemon/operate/specs", "internal/base/cgroup", "internal/base/pki", "internal/base/smallfile", "internal/daemon/platform", "internal/admin/action",
 		"internal/admin/ssh", "internal/admin/terminal", "internal/admin/ui", "internal/admin/web", "internal/daemon/witness", "internal/sandbox/sim",
 		"internal/daemon/sandbox", "internal/sandbox/lab", "internal/daemon/membership", "internal/daemon/preflight"}, // the last for hanode demo
 	"cmd/witness": {"internal/admin/cli", "internal/daemon/witness"},

@@ -47,26 +47,7 @@ func TestPodmanWithCgroupControllers(t *testing.T) {
 	serves("true")
 
 	limited := strings.Replace(example, "    start = [", "    memory_max = \"256MiB\"\n    start = [", 1)
-	m.Write(t, "site.hcl", limited)
-	out, _ := m.Try(patience, "hanode apply --yes site.hcl 2>&1")
-	t.Log(out)
-	Await(t, patience, "hanode to report that it cannot limit memory", func() error {
-		_, err := m.Try(patience, "hanode alarm list --json | grep 'runs directly in the cgroup'")
-		return err
-	})
-	serves("true")
-
-	// This is what DelegateSubgroup=daemon does from systemd 254 on.
-	m.Run(t, "systemctl stop hanode; mkdir -p /etc/systemd/system/hanode.service.d")
-	m.Write(t, "/etc/systemd/system/hanode.service.d/subgroup.conf", `[Service]
-ExecStart=
-ExecStart=/bin/sh -ec 'cd /sys/fs/cgroup/system.slice/hanode.service; mkdir -p daemon; echo 0 >daemon/cgroup.procs; cd /; exec hanode run --data /var/lib/hanode'
-`)
-	m.Run(t, "systemctl daemon-reload; systemctl start hanode")
-	Await(t, patience, "apply", func() error {
-		_, err := m.Try(patience, "hanode apply --yes site.hcl; hanode service clear site || true")
-		return err
-	})
+	apply(limited)
 	hasLimit := "grep -x 268435456 " + group + "/memory.max"
 	serves(hasLimit)
 	m.Run(t, `cd /sys/fs/cgroup/system.slice/hanode.service
@@ -78,4 +59,10 @@ ExecStart=/bin/sh -ec 'cd /sys/fs/cgroup/system.slice/hanode.service; mkdir -p d
 	serves(split)
 	old := strings.TrimSpace(m.Run(t, "pgrep -ox httpd; echo 1 >"+group+"/cgroup.kill"))
 	serves(split + "; test ! -e /proc/" + old)
+
+	// systemd must be able to start the next daemon although a process is left in a cgroup with controllers.
+	m.Run(t, `cd /sys/fs/cgroup/system.slice/hanode.service
+		mkdir hanode-a/left; sleep 3600 &>/dev/null & echo $! >hanode-a/left/cgroup.procs
+		kill -KILL $(systemctl show -P MainPID hanode)`)
+	serves(split + "; test $(systemctl show -P NRestarts hanode) = 1; test ! -e /sys/fs/cgroup/system.slice/hanode.service/hanode-a/left")
 }
