@@ -82,6 +82,24 @@ func MayRunAlone(c *snapshot.Snapshot, s *state.Service) bool {
 	return s.IsPinned() && m != nil && !m.Removed && m.No != c.Self() && !c.Alive(m.No)
 }
 
+// WhyPinned returns why an unreachable member must be confirmed to be off before it is removed, or "".
+func WhyPinned(c *snapshot.Snapshot, name string) string {
+	if m := c.State().MemberByName(name); m == nil || m.No == c.Self() || c.Alive(m.No) {
+		return ""
+	}
+	return c.State().WhyPinned(name)
+}
+
+// RefusePinned also refuses a replacement, because a token cannot carry the confirmation.
+func RefusePinned(c *snapshot.Snapshot, what, name string) error {
+	why := WhyPinned(c, name)
+	if why == "" {
+		return nil
+	}
+	return api.Refusal(what+" of "+name+" refused", why, "").
+		Offer("make sure that "+name+" is powered off, then", api.OpMemberRemove.Command(api.MemberRequest{Name: name, VerifiedOff: []string{name}}))
+}
+
 // KeptOnlyOn names the active/active services from which all nodes except one are excluded. Removing that node readmits the others.
 func KeptOnlyOn(st *state.State, node string) (services []string) {
 	m := st.MemberByName(node)

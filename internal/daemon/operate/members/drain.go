@@ -13,6 +13,7 @@ import (
 	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/admit"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/moves"
@@ -136,7 +137,7 @@ func (b *Handlers) refuseDrain(ctx context.Context, r api.MemberRequest, leaving
 
 // maintenanceWarning applies if the maintenance that usually follows a drain would stop a service or leave no quorum.
 func (b *Handlers) maintenanceWarning(name string) []string {
-	if why := whyPinned(b.Cluster.Snapshot(), name); why != "" {
+	if why := admit.WhyPinned(b.Cluster.Snapshot(), name); why != "" {
 		return []string{why + ". Nothing moves until it is reachable again"}
 	}
 	c := b.Cluster.Snapshot()

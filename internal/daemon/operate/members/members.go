@@ -85,7 +85,7 @@ func (b *Handlers) MemberRemove(ctx context.Context, r api.MemberRequest, _ api.
 	if err := b.Commits.CheckBase(ctx, r.Order); err != nil {
 		return nil, err
 	}
-	if err := refusePinned(c, "removal", r.Name); err != nil && !r.Plan && !slices.Contains(r.VerifiedOff, r.Name) {
+	if err := admit.RefusePinned(c, "removal", r.Name); err != nil && !r.Plan && !slices.Contains(r.VerifiedOff, r.Name) {
 		return nil, err
 	}
 	removal := b.assessRemoval(ctx, "removal", r.Name)
@@ -95,7 +95,7 @@ func (b *Handlers) MemberRemove(ctx context.Context, r api.MemberRequest, _ api.
 	warnings := slices.Concat(b.votesLeft(r.Name), removal.warnings, b.stillNamed(r.Name))
 	if r.Plan {
 		plan := &api.Plan{Order: "removal of " + r.Name, Steps: []api.Step{{N: 1, Of: 1, Text: "remove " + r.Name + " from the cluster"}}, Warnings: warnings}
-		if whyPinned(c, r.Name) != "" {
+		if admit.WhyPinned(c, r.Name) != "" {
 			plan.VerifiedOff = []string{r.Name}
 		}
 		return &api.Outcome{Plan: b.Commits.Based(removal.Fill(plan, r.Order))}, nil
@@ -106,7 +106,7 @@ func (b *Handlers) MemberRemove(ctx context.Context, r api.MemberRequest, _ api.
 
 // MemberReplace makes a token with which a new member takes the place of one that is gone.
 func (b *Handlers) MemberReplace(ctx context.Context, r api.MemberRequest, _ api.Progress) (*api.Outcome, error) {
-	if err := cmp.Or(b.canLose("replacement", r.Name, false), refusePinned(b.Cluster.Snapshot(), "replacement", r.Name)); err != nil {
+	if err := cmp.Or(b.canLose("replacement", r.Name, false), admit.RefusePinned(b.Cluster.Snapshot(), "replacement", r.Name)); err != nil {
 		return nil, err
 	}
 	role := ""
@@ -203,7 +203,7 @@ func (b *Handlers) TokenCreate(ctx context.Context, r api.TokenRequest) (*api.To
 	if r.Replace != "" {
 		removal := b.assessRemoval(ctx, "replacement", r.Replace)
 		removal.Command = api.OpMemberReplace.Command(api.MemberRequest{Name: r.Replace}).String()
-		if err := cmp.Or(refusePinned(b.Cluster.Snapshot(), "replacement", r.Replace), removal.Check(api.Order{Discard: r.Discard})); err != nil {
+		if err := cmp.Or(admit.RefusePinned(b.Cluster.Snapshot(), "replacement", r.Replace), removal.Check(api.Order{Discard: r.Discard})); err != nil {
 			return nil, err
 		}
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/admit"
 	"github.com/hanode/hanode/internal/daemon/inventory"
-	"github.com/hanode/hanode/internal/daemon/snapshot"
 	"github.com/hanode/hanode/internal/daemon/status"
 	"github.com/hanode/hanode/replication/loss"
 )
@@ -20,24 +19,6 @@ import (
 type removal struct {
 	inventory.Guard
 	warnings []string
-}
-
-// whyPinned returns why an unreachable member must be confirmed to be off before it is removed, or "".
-func whyPinned(c *snapshot.Snapshot, name string) string {
-	if m := c.State().MemberByName(name); m == nil || m.No == c.Self() || c.Alive(m.No) {
-		return ""
-	}
-	return c.State().WhyPinned(name)
-}
-
-// refusePinned also refuses a replacement, because a token cannot carry the confirmation.
-func refusePinned(c *snapshot.Snapshot, what, name string) error {
-	why := whyPinned(c, name)
-	if why == "" {
-		return nil
-	}
-	return api.Refusal(what+" of "+name+" refused", why, "").
-		Offer("make sure that "+name+" is powered off, then", api.OpMemberRemove.Command(api.MemberRequest{Name: name, VerifiedOff: []string{name}}))
 }
 
 // assessRemoval asks the loss rule about every service that has a replica on a member.
