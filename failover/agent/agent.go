@@ -38,6 +38,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"net"
 	"slices"
 	"sync"
@@ -281,6 +282,8 @@ func probe(ctx context.Context, spec *cluster.CheckSpec, d *Deps) Result {
 		switch action := remedy.For(d.Service(), spec, cause); {
 		case action == remedy.Wait:
 			r.Grace = remedy.StartTimeout(d.Service())
+		case action == remedy.AlarmOnceUp:
+			r.Grace = math.MaxInt64
 		case action != remedy.Alarm, cause == remedy.CannotRun && starting:
 			r.Hung = timedOut(ctx, err) && spec.QueriesApplication()
 		case atLimit:

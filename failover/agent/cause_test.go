@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"net"
 	"net/http"
@@ -155,5 +156,38 @@ func TestAFullConnectionTrackingTableIsNoFaultOfTheService(t *testing.T) {
 	for count, want := range map[string]string{"900\n": "failed", "998\n": "not run"} {
 		writeFile(t, conntrackDir+"/nf_conntrack_count", count)
 		verdictUnlessStrict(t, cluster.CheckSpec{Kind: "http", Target: "http://" + replying(t, nil), Timeout: 20 * time.Millisecond}, want, "no response")
+	}
+}
+
+func TestAPageThatHasDisappearedRestartsNothing(t *testing.T) {
+	for status, want := range map[int]State{400: StateUnknown, 404: StateUnknown, 410: StateUnknown, 408: StateFailed, 500: StateFailed} {
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }))
+		for _, strict := range []bool{false, true} {
+			k := cluster.CheckSpec{Kind: "http", Target: s.URL, Every: time.Second, Timeout: tier.Hang, Failures: 1, Strict: strict}
+			failure, j := Once(t.Context(), k, Deps{}), NewJudge(k)
+			if j.Result(cluster.Instant(time.Second), failure); j.Status().State != StateFailed {
+				t.Errorf("%d before the first success: %+v", status, j.Status())
+			}
+			j.Result(cluster.Instant(2*time.Second), Result{OK: true})
+			j.Result(cluster.Instant(1000*time.Hour), failure)
+			if got := j.Status(); strict && got.State != StateFailed || !strict && (got.State != want || got.NotRun != (want == StateUnknown)) {
+				t.Errorf("%d after a success, strict %v: %+v", status, strict, got)
+			}
+		}
+		s.Close()
+	}
+}
+
+func TestACertificateWarnsBeforeItExpires(t *testing.T) {
+	const day = 24 * time.Hour
+	end := time.Date(2030, 1, 2, 3, 4, 0, 0, time.UTC)
+	for _, c := range []struct {
+		lifetime, left time.Duration
+		warns          bool
+	}{{90 * day, 15 * day, false}, {90 * day, 13 * day, true}, {day, 7 * time.Hour, false}, {day, 4 * time.Hour, true}} {
+		err := expiresSoon(&x509.Certificate{NotBefore: end.Add(-c.lifetime), NotAfter: end}, end.Add(-c.left))
+		if has[warning](err) != c.warns || c.warns && !strings.Contains(err.Error(), "2030-01-02 at 03:04 UTC") {
+			t.Errorf("%+v: %v", c, err)
+		}
 	}
 }

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -124,12 +125,25 @@ func getHTTP(ctx context.Context, target string) (string, error) {
 		return "", busy{errors.New(text)}
 	case resp.StatusCode == http.StatusUnauthorized, resp.StatusCode == http.StatusForbidden:
 		return "", refused{errors.New(text)}
+	case resp.StatusCode/100 == 4 && resp.StatusCode != http.StatusRequestTimeout:
+		return "", notFound{errors.New(text)}
 	case resp.StatusCode < 200 || resp.StatusCode > 399:
 		return "", errors.New(text)
 	case err != nil:
 		return text, fmt.Errorf("incomplete response: %w", err)
+	case resp.TLS != nil && len(resp.TLS.VerifiedChains) > 0:
+		return text, expiresSoon(resp.TLS.VerifiedChains[0][0], time.Now())
 	}
 	return text, nil
+}
+
+// expiresSoon warns in the last 14 days of a certificate, or in the last fifth of its lifetime if that is shorter. Automatic
+// renewal usually takes place before that.
+func expiresSoon(c *x509.Certificate, now time.Time) error {
+	if c.NotAfter.Sub(now) > min(14*24*time.Hour, c.NotAfter.Sub(c.NotBefore)/5) {
+		return nil
+	}
+	return warning("the server's certificate expires on " + c.NotAfter.UTC().Format("2006-01-02 at 15:04 MST") + "; renew it on every node")
 }
 
 func loopback(host string) bool {
