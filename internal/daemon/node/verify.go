@@ -25,6 +25,10 @@ func (n *Node) keepVerifying(ctx context.Context) error {
 // recheckFirst is the first pause while a standby waits for its service to become active. Each further pause is twice as long.
 const recheckFirst = 25 * time.Millisecond
 
+// recheckDelay leaves the CPUs to a service that has just moved and to its clients. Verification runs at the daemon's real-time priority,
+// and would add several milliseconds to the outage on a small machine.
+const recheckDelay = 100 * time.Millisecond
+
 // keepRechecking verifies the standbys whenever the last result is outdated.
 func (n *Node) keepRechecking(ctx context.Context) error {
 	t := rt.NewTicker(healthEvery)
@@ -36,6 +40,7 @@ func (n *Node) keepRechecking(ctx context.Context) error {
 			return nil
 		case <-n.recheckNow:
 			pause = recheckFirst
+			time.Sleep(recheckDelay)
 		case <-again:
 		case <-t.C:
 			t.Next()
