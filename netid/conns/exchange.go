@@ -67,6 +67,8 @@ const (
 	// The active lists its connections once a second, or so rarely that it takes a third of a percent of a processor.
 	lookEvery = time.Second
 	lookShare = 300
+	// At the start of a tenure, the clients have yet to reconnect, and need the CPUs for that.
+	firstLookAfter = 100 * time.Millisecond
 	// A node that does not take news within tellWait is tried again after tellAgain.
 	tellWait  = 3 * time.Second
 	tellAgain = 5 * time.Second
@@ -84,6 +86,7 @@ func (c *Exchange) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-c.poke:
+			time.Sleep(firstLookAfter)
 		case <-next:
 		}
 		next = nil // a node that serves nothing does not wake up for this
@@ -287,7 +290,7 @@ func (c *Exchange) TellClients(ctx context.Context, known Set, addrs []netip.Add
 	})
 }
 
-// LookSoon has the connections looked at at once: a tenure has begun.
+// LookSoon reports that a tenure has begun, so that its connections are listed shortly.
 func (c *Exchange) LookSoon() {
 	select {
 	case c.poke <- struct{}{}:

@@ -6,6 +6,7 @@ import (
 	"net"
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
 // lateCallbacks is a context that is done before it runs the functions of context.AfterFunc, as any context is for a moment.
@@ -36,6 +37,21 @@ func TestAnExchangeEndsWithItsContext(t *testing.T) {
 		cancel()
 		if err := <-done; err != nil { // synctest fails the test if Run hangs
 			t.Error(err)
+		}
+	})
+}
+
+func TestConnectionsAreListedShortlyAfterATakeover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		looked := make(chan time.Time)
+		c := NewExchange(ExchangeConfig{Log: slog.New(slog.DiscardHandler), Passed: func() uint64 { return 0 },
+			Listen:  func() net.Listener { return idleListener{closed: make(chan struct{})} },
+			Serving: func() ([]Served, bool) { looked <- time.Now(); return nil, false }})
+		go c.Run(t.Context())
+		began := time.Now()
+		c.LookSoon()
+		if after := (<-looked).Sub(began); after < 50*time.Millisecond || after >= lookEvery {
+			t.Errorf("the first list was made after %v", after)
 		}
 	})
 }
