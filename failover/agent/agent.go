@@ -38,7 +38,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"math"
 	"net"
 	"slices"
 	"sync"
@@ -282,8 +281,6 @@ func probe(ctx context.Context, spec *cluster.CheckSpec, d *Deps) Result {
 		switch action := remedy.For(d.Service(), spec, cause); {
 		case action == remedy.Wait:
 			r.Grace = remedy.StartTimeout(d.Service())
-		case action == remedy.AlarmOnceUp:
-			r.Grace = math.MaxInt64
 		case action != remedy.Alarm, cause == remedy.CannotRun && starting:
 			r.Hung = timedOut(ctx, err) && spec.QueriesApplication()
 		case atLimit:

@@ -159,25 +159,6 @@ func TestAFullConnectionTrackingTableIsNoFaultOfTheService(t *testing.T) {
 	}
 }
 
-func TestAPageThatHasDisappearedRestartsNothing(t *testing.T) {
-	for status, want := range map[int]State{400: StateUnknown, 404: StateUnknown, 410: StateUnknown, 408: StateFailed, 500: StateFailed} {
-		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }))
-		for _, strict := range []bool{false, true} {
-			k := cluster.CheckSpec{Kind: "http", Target: s.URL, Every: time.Second, Timeout: tier.Hang, Failures: 1, Strict: strict}
-			failure, j := Once(t.Context(), k, Deps{}), NewJudge(k)
-			if j.Result(cluster.Instant(time.Second), failure); j.Status().State != StateFailed {
-				t.Errorf("%d before the first success: %+v", status, j.Status())
-			}
-			j.Result(cluster.Instant(2*time.Second), Result{OK: true})
-			j.Result(cluster.Instant(1000*time.Hour), failure)
-			if got := j.Status(); strict && got.State != StateFailed || !strict && (got.State != want || got.NotRun != (want == StateUnknown)) {
-				t.Errorf("%d after a success, strict %v: %+v", status, strict, got)
-			}
-		}
-		s.Close()
-	}
-}
-
 func TestACertificateWarnsBeforeItExpires(t *testing.T) {
 	const day = 24 * time.Hour
 	end := time.Date(2030, 1, 2, 3, 4, 0, 0, time.UTC)

@@ -92,11 +92,8 @@ func askDNS(ctx context.Context, target string) (string, error) {
 	}
 	if a.Rcode != dns.RcodeSuccess {
 		err := fmt.Errorf("%s returned %s for %s", server, dns.RcodeToString[a.Rcode], name)
-		switch a.Rcode {
-		case dns.RcodeRefused:
+		if a.Rcode == dns.RcodeRefused {
 			return "", refused{err}
-		case dns.RcodeNameError:
-			return "", notFound{err}
 		}
 		return "", err
 	}

@@ -18,7 +18,6 @@ const (
 	Refusal                 // the server responds, but rejects this client or presents an invalid certificate
 	CannotRun               // the check did not get as far as testing its target
 	Recovering              // the server looks as it does during a start: it is loading its data, or has no usable socket file
-	NotFound                // the server responds, but does not have the page or name that the check asks for
 )
 
 // Action is the most that hanode does about a failed check. on_failure can limit it further.
@@ -30,7 +29,6 @@ const (
 	FailOver                   // the service has failed on this node, and a restart would not help
 	Restart                    // the service is restarted, and fails over when it has used up its restarts
 	Wait                       // like Alarm for StartTimeout if the server has responded before, and otherwise like Restart
-	AlarmOnceUp                // like Alarm if the server has responded since its start, and otherwise like Restart
 	Disqualify                 // the service is left alone, but the standby's check counts as failed
 )
 
@@ -43,8 +41,6 @@ func For(sv *cluster.ServiceSpec, k *cluster.CheckSpec, cause Cause) Action {
 		return Restart
 	case cause == Recovering:
 		return Wait // a restart would begin the recovery again
-	case cause == NotFound:
-		return AlarmOnceUp // an application server has no pages until it has loaded them
 	case cause != Fault:
 		return Alarm
 	case pingsAnotherHost(sv, k) && (k.OnFailure == nil || k.OnFailure.Then != "stop"):
