@@ -223,7 +223,7 @@ func probe(ctx context.Context, spec *cluster.CheckSpec, d *Deps) Result {
 	r := Result{At: d.Now()} // before its time begins: it never took less than that
 	ctx, cancel := context.WithTimeout(ctx, spec.Timeout)
 	defer cancel()
-	starting := d.Starting != nil && d.Starting()
+	starting, stall := d.Starting != nil && d.Starting(), memoryStall()
 	var err error
 	switch spec.Kind {
 	case "tcp":
@@ -277,6 +277,11 @@ func probe(ctx context.Context, spec *cluster.CheckSpec, d *Deps) Result {
 		cause, atLimit := causeOf(err)
 		if (timedOut(ctx, err) || errors.Is(err, syscall.EPERM)) && blockedByConntrack(spec) {
 			cause, r.Output = remedy.CannotRun, "the connection tracking table is full (raise net.netfilter.nf_conntrack_max): "+r.Output
+		}
+		if timedOut(ctx, err) && !spec.Strict {
+			if why := whyThrashing(stall, r.Took); why != "" {
+				r.Starved, r.Output = true, why+": "+r.Output
+			}
 		}
 		switch action := remedy.For(d.Service(), spec, cause); {
 		case action == remedy.Wait:

@@ -172,3 +172,33 @@ func TestACertificateWarnsBeforeItExpires(t *testing.T) {
 		}
 	}
 }
+
+func TestATimeoutWhileTheMachineThrashesIsNoFaultOfTheService(t *testing.T) {
+	defer func(file string) { memoryPressureFile = file }(memoryPressureFile)
+	memoryPressureFile = t.TempDir() + "/memory"
+	setStall := func(d time.Duration) {
+		writeFile(t, memoryPressureFile, fmt.Sprintf("some avg10=0.00 avg60=0.00 avg300=0.00 total=%d\nfull avg10=0.00 avg60=0.00 avg300=0.00 total=5\n", d.Microseconds()))
+	}
+	for _, c := range []struct {
+		stall  time.Duration
+		strict bool
+		runs   int // until the check has failed
+	}{{time.Microsecond, false, 1}, {time.Hour, false, maxStarved + 1}, {time.Hour, true, 1}} {
+		setStall(time.Second)
+		k := cluster.CheckSpec{Kind: "http", Target: "http://" + replying(t, nil), Every: time.Second, Timeout: 20 * time.Millisecond, Failures: 1, Strict: c.strict}
+		readings := 0 // the clock is read before and after the run
+		result := Once(t.Context(), k, Deps{Now: func() cluster.Instant {
+			if readings++; readings == 2 {
+				setStall(time.Second + c.stall)
+			}
+			return cluster.Instant(readings) * cluster.Instant(time.Second)
+		}})
+		j, runs := NewJudge(k), 0
+		for ; j.Status().State != StateFailed && runs < 100; runs++ {
+			j.Result(result.At, result)
+		}
+		if runs != c.runs || !j.Status().Hung || strings.Contains(result.Output, "short of memory") != (c.runs > 1) {
+			t.Errorf("%+v: %+v after %d runs", c, j.Status(), runs)
+		}
+	}
+}
