@@ -24,4 +24,8 @@ service "nginx" {
     http = "http://127.0.0.2/"
     from = ["active", "standby"]
   }
+
+  on_failure {
+    backoff = "100ms" # restart after a crash as promptly as systemd does
+  }
 }

@@ -38,4 +38,8 @@ service "redis" {
     every         = "2s"
     timeout       = "5s" # one slow command delays all replies
   }
+
+  on_failure {
+    backoff = "100ms" # restart after a crash as promptly as systemd does
+  }
 }
