@@ -236,6 +236,10 @@ var everydayMishaps = []mishap{
 	{name: "packet-loss", on: allHosts, lasts: 10, host: firewall("iif eth0 numgen random mod 100 lt 3 counter drop")},
 	{name: "cluster-port-blocked", on: allMembers, lasts: 8, exception: quorumLost, host: firewall("th dport 7400 counter drop")},
 	{name: "daemon-killed", on: theActive, lasts: 3, host: scripts{do: "daemon >/run/victim; kill -KILL $(</run/victim)", proof: victimExited}},
+	{name: "standby-daemon-killed", layout: ownKernels, on: theStandby, noRestart: true, host: scripts{
+		// The hot standby outlives the daemon in a cgroup with controllers, and systemd must still start the next daemon at its first attempt.
+		do:    "grep -w pids /sys/fs/cgroup/system.slice/hanode.service/cgroup.subtree_control; systemctl reset-failed; daemon >/run/victim; kill -KILL $(</run/victim)",
+		proof: victimExited, undo: "systemctl is-active hanode; test $(systemctl show -P NRestarts hanode) = 1"}},
 	{name: "all-daemons-restarted", on: allMembers, exception: quorumLost, host: restartDaemon},
 	{name: "standby-disk-full", on: theStandby, lasts: 8, host: fill("/var/lib")},
 	{name: "standby-disk-stalls", on: theStandby, lasts: 10, outside: stallDataDisk},
