@@ -1,6 +1,7 @@
 package status
 
 import (
+	"bytes"
 	"fmt"
 	"reflect"
 	"slices"
@@ -67,7 +68,8 @@ func describeSpecChange(op *incident.Operation, log *state.State, version string
 			return
 		}
 	}
-	revertible := i > 0 && len(before.Services) == len(after.Services)
+	isRevert := i > 1 && bytes.Equal(versions[i].Compiled, versions[i-2].Compiled) // the version in between is known to be unwanted
+	revertible := i > 0 && !isRevert && len(before.Services) == len(after.Services)
 	var added []string
 	for j := range after.Services {
 		is := &after.Services[j]

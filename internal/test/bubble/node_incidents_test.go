@@ -172,6 +172,21 @@ func TestAnIncidentNamesTheSpecChangeBeforeIt(t *testing.T) {
 	})
 }
 
+func TestASpecThatWasRolledBackIsNotOfferedAgain(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		ping := switchablePing(w)
+		w.OnProgram("typo", func(bubble.Call) (int, string) { return 1, "" })
+		a, _, _ := startDB(w, pingCheck, "")
+		_, err := bubble.Try(a, api.OpApply, api.ApplyRequest{Text: dbSpec(`check "typo" { exec = ["/bin/true", "typo"] }`, "")})
+		mentions(w, err, "rolled back")
+		time.Sleep(7 * time.Second)
+		ping.Store(1)
+		awaitAlarm(w, a, alarm.Down, "db")
+		time.Sleep(2 * time.Second)
+		mentions(w, a.Status().Alarms, "!hanode spec revert")
+	})
+}
+
 func TestAServiceThatIsPinnedToAnUnreachableNodeIsNotCalledDown(t *testing.T) {
 	bubble.Run(t, func(w *bubble.World) {
 		a, b, witness := startDB(w, "", "")
