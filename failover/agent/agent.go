@@ -65,6 +65,8 @@ type Result struct {
 	NotRun  bool // the check could not determine the state of the service
 	Hung    bool // it failed because the application did not respond in time
 
+	NotFound bool // it failed, and remedy.WithoutPage applies
+
 	Cause remedy.Cause  // with NotRun: set if the server refused the check, or if the check could not start
 	Grace time.Duration // the failure does not count for this long after the server last responded
 }
@@ -288,6 +290,7 @@ func probe(ctx context.Context, spec *cluster.CheckSpec, d *Deps) Result {
 			r.Grace = remedy.StartTimeout(d.Service())
 		case action != remedy.Alarm, cause == remedy.CannotRun && starting:
 			r.Hung = timedOut(ctx, err) && spec.QueriesApplication()
+			r.NotFound = cause == remedy.NotFound && action == remedy.FailOver
 		case atLimit:
 			r.Warning, r.Output, err = true, "warning: "+r.Output, nil
 		default:

@@ -21,6 +21,7 @@ type (
 	busy      struct{ error } // the server is at a limit
 	refused   struct{ error } // the server rejects this client
 	loading   struct{ error } // the server is loading its data
+	notFound  struct{ error } // the server does not have what the check asks for
 	cannotRun struct{ error }
 )
 
@@ -60,6 +61,8 @@ func causeOf(err error) (cause remedy.Cause, atLimit bool) {
 	switch {
 	case has[busy](err):
 		return remedy.Refusal, true
+	case has[notFound](err):
+		return remedy.NotFound, false
 	case has[refused](err), has[*textproto.Error](err), isTLSRefusal(err), slices.ContainsFunc(mysqlLoginErrors, is):
 		return remedy.Refusal, false
 	case has[cannotRun](err), has[*net.DNSError](err), slices.ContainsFunc(localShortages, is):

@@ -159,6 +159,20 @@ func TestAFullConnectionTrackingTableIsNoFaultOfTheService(t *testing.T) {
 	}
 }
 
+func TestOnlyAnOrdinaryCheckReportsAMissingPage(t *testing.T) {
+	for status, want := range map[int]bool{400: true, 404: true, 410: true, 408: false, 500: false} {
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }))
+		for i, k := range []cluster.CheckSpec{{}, {Strict: true}, {OnFailure: &cluster.OnFailure{Restarts: 1}}} {
+			k.Kind, k.Target, k.Every, k.Timeout, k.Failures = "http", s.URL, time.Second, tier.Hang, 1
+			j := NewJudge(k)
+			if j.Result(1, Once(t.Context(), k, Deps{})); j.Status().State != StateFailed || j.Status().NotFound != (want && i == 0) {
+				t.Errorf("status %d, check %d: %+v", status, i, j.Status())
+			}
+		}
+		s.Close()
+	}
+}
+
 func TestACertificateWarnsBeforeItExpires(t *testing.T) {
 	const day = 24 * time.Hour
 	end := time.Date(2030, 1, 2, 3, 4, 0, 0, time.UTC)

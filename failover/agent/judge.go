@@ -33,6 +33,8 @@ type Status struct {
 	Warning  bool            // the last run succeeded with a warning
 	NotRun   bool            // the last run could not determine the state of the service
 	Hung     bool            // the last run got no response from the application
+	NotFound bool            // see Result
+	Refused  bool            // with NotRun: the server refused the last run
 }
 
 // Judge is the pure state machine of one check: results and times go in, states come out. The zero value is not usable.
@@ -83,8 +85,10 @@ func (j *Judge) Result(now cluster.Instant, r Result) (changed bool) {
 	if !r.Starved {
 		j.starved = 0
 	}
-	news := j.results == 1 || j.status.Warning != r.Warning || j.status.NotRun != r.NotRun || j.status.State == StateFailed && j.status.Hung != r.Hung
+	news := j.results == 1 || j.status.Warning != r.Warning || j.status.NotRun != r.NotRun ||
+		j.status.State == StateFailed && (j.status.Hung != r.Hung || j.status.NotFound != r.NotFound)
 	j.status.Warning, j.status.NotRun, j.status.Hung = r.Warning, r.NotRun, r.Hung
+	j.status.NotFound, j.status.Refused = r.NotFound, r.Cause == remedy.Refusal
 	// A refusal shows that the server is up. If the check cannot run, the failures from before the service started must not decide.
 	if r.Cause == remedy.Refusal || r.Cause == remedy.CannotRun && j.status.LastOK == 0 {
 		j.status.Failures = 0

@@ -125,6 +125,8 @@ func getHTTP(ctx context.Context, target string) (string, error) {
 		return "", busy{errors.New(text)}
 	case resp.StatusCode == http.StatusUnauthorized, resp.StatusCode == http.StatusForbidden:
 		return "", refused{errors.New(text)}
+	case resp.StatusCode/100 == 4 && resp.StatusCode != http.StatusRequestTimeout:
+		return "", notFound{errors.New(text)}
 	case resp.StatusCode < 200 || resp.StatusCode > 399:
 		return "", errors.New(text)
 	case err != nil:

@@ -92,8 +92,11 @@ func askDNS(ctx context.Context, target string) (string, error) {
 	}
 	if a.Rcode != dns.RcodeSuccess {
 		err := fmt.Errorf("%s returned %s for %s", server, dns.RcodeToString[a.Rcode], name)
-		if a.Rcode == dns.RcodeRefused {
+		switch a.Rcode {
+		case dns.RcodeRefused:
 			return "", refused{err}
+		case dns.RcodeNameError:
+			return "", notFound{err}
 		}
 		return "", err
 	}

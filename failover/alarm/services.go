@@ -173,4 +173,7 @@ var (
 		Section: ServiceSection,
 		Meaning: "A check cannot run, or the server refuses it, so it may miss a failure.",
 		Action:  "Fix the check, and test it with `hanode check run`."})
+	CheckRefused = variant(CheckNotRun,
+		"check {object} on {node} was {output}",
+		"the server is running, but may refuse clients too: correct its certificate, its login rules or the check's account; hanode check run {object} tests it")
 )

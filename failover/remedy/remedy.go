@@ -18,6 +18,7 @@ const (
 	Refusal                 // the server responds, but rejects this client or presents an invalid certificate
 	CannotRun               // the check did not get as far as testing its target
 	Recovering              // the server looks as it does during a start: it is loading its data, or has no usable socket file
+	NotFound                // the server responds, but does not have the page or name that the check asks for
 )
 
 // Action is the most that hanode does about a failed check. on_failure can limit it further.
@@ -41,6 +42,10 @@ func For(sv *cluster.ServiceSpec, k *cluster.CheckSpec, cause Cause) Action {
 		return Restart
 	case cause == Recovering:
 		return Wait // a restart would begin the recovery again
+	case cause == NotFound && k.OnFailure == nil:
+		return FailOver // see WithoutPage
+	case cause == NotFound:
+		return Restart
 	case cause != Fault:
 		return Alarm
 	case pingsAnotherHost(sv, k) && (k.OnFailure == nil || k.OnFailure.Then != "stop"):
@@ -61,6 +66,16 @@ func OnFailure(sv *cluster.ServiceSpec, k *cluster.CheckSpec) cluster.OnFailure 
 		policy.Restarts = 0
 	}
 	return policy
+}
+
+// WithoutPage returns what follows for a server that works, but does not have what its checks ask for. A restart cannot bring that back, but
+// another node may have it. handedOver means that another node has given the service up, and that it has not been ready here since.
+// The nodes then probably share the problem, and further moves would only interrupt the clients that are still served.
+func WithoutPage(sv *cluster.ServiceSpec, handedOver bool) (then string) {
+	if handedOver && sv.OnFailure.Then == "failover" {
+		return "ignore"
+	}
+	return sv.OnFailure.Then
 }
 
 // StartTimeout is how long the programs of a service may take to start or to recover.

@@ -40,9 +40,12 @@ func (s *Runner) raiseCheckAlarms(c agent.Status) {
 	} else {
 		s.w.Clear(alarm.CheckWarning, object)
 	}
-	if c.NotRun {
+	switch {
+	case c.Refused:
+		s.w.Raise(alarm.CheckRefused, object, s.w.Node, c.Output)
+	case c.NotRun:
 		s.w.Raise(alarm.CheckNotRun, object, s.w.Node, c.Output)
-	} else {
+	default:
 		s.w.Clear(alarm.CheckNotRun, object)
 	}
 }
@@ -78,6 +81,7 @@ func (s *Runner) judgeChecks(news string) {
 		s.health.exitedAt = 0
 	}
 	judging := s.readyAt != 0 && !s.recoversFromExit() || s.readyAt == 0 && s.pastStart()
+	worse := s.health.missingPage && failed && !onlyNotFound(all) && !s.recoversFromExit()
 	ill := s.health.unhealthy != ""
 	if s.readyAt == 0 {
 		why = s.notInTime(why)
@@ -101,11 +105,14 @@ func (s *Runner) judgeChecks(news string) {
 		s.noteUpEverywhere()
 		s.noteWell()
 		s.RecordSteps()
-	case ready:
+	case ready, worse: // the next judgment applies on_failure to the new fault
 		s.noteWell()
 	case failed && judging && active && !ill && !s.halted.Load():
-		s.checkFailed.Store(true)
-		s.restartOrFail(why, s.onFailureOf(all))
+		if s.checkFailed.Store(true); onlyNotFound(all) {
+			s.failWithoutPage(why)
+		} else {
+			s.restartOrFail(why, s.onFailureOf(all))
+		}
 	}
 }
 
@@ -188,7 +195,7 @@ func (s *Runner) noteWell() {
 	s.mu.Lock()
 	ill := s.health.unhealthy != "" && s.health.byCheck
 	if ill {
-		s.health.unhealthy, s.health.gaveUp, s.health.byCheck = "", "", false
+		s.health.unhealthy, s.health.gaveUp, s.health.byCheck, s.health.missingPage = "", "", false, false
 	}
 	s.mu.Unlock()
 	if ill {

@@ -80,7 +80,7 @@ func TestAStopThatAFullQueueRefusesDoesNotBlockLaterStarts(t *testing.T) {
 			r.t.Error("a full queue accepts an operation")
 		}
 		time.Sleep(2 * time.Second)
-		r.OrderRestart(decide.Restart{})
+		r.OrderRestart(decide.Restart{Ordered: true})
 		r.want("stop start-active after-start")
 	})
 }

@@ -140,6 +140,8 @@ type healthState struct {
 	gaveUp    string
 	then      string
 
+	missingPage bool // byCheck, and the processes work otherwise; see remedy.WithoutPage
+
 	exitedAt cluster.Instant // when a process last exited; 0 once the checks have passed again
 
 	interrupted bool // systemd is restarting one of its units at somebody else's request
@@ -167,6 +169,7 @@ func (s *Runner) noteFailureAs(role, why, then string) {
 		return
 	}
 	s.health.unhealthy, s.health.gaveUp, s.health.then, s.gaveUpAt = why, why, then, time.Now()
+	s.health.missingPage = false
 	if s.serving() {
 		s.outage.begin(why, s.w.Now())
 		s.outage.failsOver, s.outage.spec = then == "failover", s.Spec()

@@ -162,7 +162,7 @@ func TestOnlyUnrequestedRestartsAddUpToAnOutage(t *testing.T) {
 		withRig(t, "", func(r *rig) {
 			r.serve()
 			for range 4 {
-				r.OrderRestart(decide.Restart{Why: "check c failed", Ordered: ordered})
+				r.postOrder(orderRestart{why: "check c failed", ordered: ordered})
 				time.Sleep(2 * time.Second)
 			}
 			if r.WhyDown() != want {

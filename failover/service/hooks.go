@@ -20,6 +20,8 @@ import (
 // Move is what the log says of the move that made an epoch.
 type Move struct {
 	Kind, From, To, Decision, Sentence string
+
+	GaveUp bool // the previous active node handed the service over on its own initiative
 }
 
 func (m *Move) failover() bool { return m != nil && (m.Kind == "failover" || m.Kind == "force") }

@@ -38,6 +38,7 @@ type (
 	orderRestart struct {
 		why     string
 		ordered bool // by an operator: what was said of it before is over
+		retry   bool // by the core, because the service was given up and cannot move
 	}
 	orderStandby      struct{}
 	orderRetryStandby struct{}

@@ -180,3 +180,52 @@ func TestAnOperatorsRestartResetsTheRestartsOfChecks(t *testing.T) {
 		}
 	})
 }
+
+func (r *rig) missPage() {
+	r.onCheck(agent.Status{Name: "port", State: agent.StateFailed, Since: r.w.Now(), NotFound: true})
+}
+
+func TestAMissingPageCausesOneFailoverAndNoRestart(t *testing.T) {
+	for _, c := range []struct {
+		move   Move
+		served bool
+		want   string
+	}{
+		{Move{Kind: "failover", GaveUp: true}, false, "failed ignore"},
+		{Move{Kind: "failover", GaveUp: true}, true, "failed failover"},
+		{Move{Kind: "failover"}, false, "failed failover"},
+		{Move{Kind: "switchover"}, false, "failed failover"},
+	} {
+		withRig(t, "", func(r *rig) {
+			r.move = &c.move
+			r.useChecks(portCheck)
+			r.promote()
+			if r.trace(); c.served {
+				r.result("port", agent.StateOK)
+			}
+			time.Sleep(11 * time.Second)
+			r.missPage()
+			r.OrderRestart(decide.Restart{Why: "no other node can take over"})
+			r.want("")
+			r.wantHealth(c.want)
+
+			for range 2 { // a fault of another kind is still handled
+				r.result("port", agent.StateFailed)
+			}
+			r.wantRecorded("restart 1 of 2")
+		})
+	}
+}
+
+func TestAServiceThatHasRecoveredIsNotRetried(t *testing.T) {
+	withRig(t, "", func(r *rig) {
+		r.useChecks(portCheck).OnFailure.Restarts = 0
+		r.promote()
+		r.trace()
+		for _, state := range []agent.State{agent.StateOK, agent.StateFailed, agent.StateOK} {
+			r.result("port", state)
+		}
+		r.OrderRestart(decide.Restart{Why: "no other node can take over"})
+		r.want("")
+	})
+}

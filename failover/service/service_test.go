@@ -153,7 +153,7 @@ func TestARestartBeginsOnlyWhatBelongsOnAStandby(t *testing.T) {
 			OnLoop: func(func()) {}, Clear: func(*alarm.Kind, string) {}, IsStopped: func(cluster.ServiceNo) bool { return x.stopped },
 			run: func(context.Context, launch.Program) error { hooks++; return nil }}}
 		s.terms.Store(&cluster.ServiceSpec{Processes: x.procs, Hooks: []cluster.HookSpec{{Name: "mount", At: "before-start", Exec: []string{"mount"}, Timeout: time.Minute}}})
-		s.restartProcesses(t.Context(), orderRestart{"an operator has cleared it", true})
+		s.restartProcesses(t.Context(), orderRestart{why: "an operator has cleared it", ordered: true})
 		if len(p.roles) != x.starts || hooks != x.hooks {
 			t.Errorf("%s: processes were started as %q and %d hooks ran, want %d and %d", x.name, p.roles, hooks, x.starts, x.hooks)
 		}

@@ -66,6 +66,10 @@ func (s *Runner) restartProcesses(ctx context.Context, o orderRestart) {
 	if s.moving.Load() {
 		return // the move, or its end, starts what is to run
 	}
+	if o.retry && s.needsNoRetry() {
+		s.TellHealth() // if it is still failing, the core keeps looking for another node
+		return
+	}
 	s.w.Log.Info("restarting the processes", "service", s.Name, "why", o.why)
 	stop, hung := s.procs.Stop, s.checkHangs() // before noteFall discards the results of the checks
 	if hung {

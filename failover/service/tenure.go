@@ -153,7 +153,9 @@ func (s *Runner) OrderRestore(a decide.Restore) {
 }
 
 // OrderRestart has the processes restarted where they are.
-func (s *Runner) OrderRestart(a decide.Restart) { s.orderOnLoop(orderRestart{a.Why, a.Ordered}) }
+func (s *Runner) OrderRestart(a decide.Restart) {
+	s.orderOnLoop(orderRestart{why: a.Why, ordered: a.Ordered, retry: !a.Ordered})
+}
 
 // OrderStandby has started what runs on a standby, too.
 func (s *Runner) OrderStandby() { s.orderOnLoop(orderStandby{}) }

@@ -147,7 +147,8 @@ func (n *Node) moved(ctx context.Context, no cluster.ServiceNo, e cluster.Epoch)
 		if d == nil || d.EpochTo != e {
 			return nil
 		}
-		return &service.Move{Kind: d.Kind, From: d.From, To: d.To, Decision: api.DecisionID(d.ID), Sentence: d.Sentence}
+		return &service.Move{Kind: d.Kind, From: d.From, To: d.To, Decision: api.DecisionID(d.ID), Sentence: d.Sentence,
+			GaveUp: d.Cause() == state.CauseGaveUp}
 	}
 	var out *service.Move
 	n.news.Wait(ctx, func() bool {
