@@ -52,6 +52,14 @@ const valueCacheLost = "cache_lost"
 // Members of feature level 5 read it.
 func (d *Decision) NoteCacheLost() { d.Values[valueCacheLost] = "true" }
 
+const valueMissingPage = "missing_page"
+
+// NoteMissingPage records that the previous active node lacked a page or name that its checks ask for. It follows NoteGrant.
+func (d *Decision) NoteMissingPage() { d.Values[valueMissingPage] = "true" }
+
+// MissingPage reports whether NoteMissingPage was called.
+func (d *Decision) MissingPage() bool { return d.Values[valueMissingPage] != "" }
+
 // Cause returns the cause of a grant. It is empty for other decisions, and for those of older releases.
 func (d *Decision) Cause() Cause { return Cause(d.Values[valueCause]) }
 

@@ -280,7 +280,7 @@ func probe(ctx context.Context, spec *cluster.CheckSpec, d *Deps) Result {
 		if (timedOut(ctx, err) || errors.Is(err, syscall.EPERM)) && blockedByConntrack(spec) {
 			cause, r.Output = remedy.CannotRun, "the connection tracking table is full (raise net.netfilter.nf_conntrack_max): "+r.Output
 		}
-		if timedOut(ctx, err) && !spec.Strict {
+		if timedOut(ctx, err) && remedy.ExcusesThrashing(d.Service(), spec) {
 			if why := whyThrashing(stall, r.Took); why != "" {
 				r.Starved, r.Output = true, why+": "+r.Output
 			}

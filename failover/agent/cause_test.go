@@ -160,12 +160,13 @@ func TestAFullConnectionTrackingTableIsNoFaultOfTheService(t *testing.T) {
 }
 
 func TestOnlyAnOrdinaryCheckReportsAMissingPage(t *testing.T) {
+	sv := &cluster.ServiceSpec{OnFailure: cluster.OnFailure{Then: "failover"}}
 	for status, want := range map[int]bool{400: true, 404: true, 410: true, 408: false, 500: false} {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }))
 		for i, k := range []cluster.CheckSpec{{}, {Strict: true}, {OnFailure: &cluster.OnFailure{Restarts: 1}}} {
 			k.Kind, k.Target, k.Every, k.Timeout, k.Failures = "http", s.URL, time.Second, tier.Hang, 1
 			j := NewJudge(k)
-			if j.Result(1, Once(t.Context(), k, Deps{})); j.Status().State != StateFailed || j.Status().NotFound != (want && i == 0) {
+			if j.Result(1, Once(t.Context(), k, Deps{Service: func() *cluster.ServiceSpec { return sv }})); j.Status().State != StateFailed || j.Status().NotFound != (want && i == 0) {
 				t.Errorf("status %d, check %d: %+v", status, i, j.Status())
 			}
 		}
@@ -188,16 +189,18 @@ func TestACertificateWarnsBeforeItExpires(t *testing.T) {
 }
 
 func TestATimeoutWhileTheMachineThrashesIsNoFaultOfTheService(t *testing.T) {
-	defer func(file string) { memoryPressureFile = file }(memoryPressureFile)
-	memoryPressureFile = t.TempDir() + "/memory"
+	defer func(pressure, info string) { memoryPressureFile, memoryInfoFile = pressure, info }(memoryPressureFile, memoryInfoFile)
+	memoryPressureFile, memoryInfoFile = t.TempDir()+"/memory", t.TempDir()+"/meminfo"
 	setStall := func(d time.Duration) {
 		writeFile(t, memoryPressureFile, fmt.Sprintf("some avg10=0.00 avg60=0.00 avg300=0.00 total=%d\nfull avg10=0.00 avg60=0.00 avg300=0.00 total=5\n", d.Microseconds()))
 	}
 	for _, c := range []struct {
 		stall  time.Duration
+		free   int // percent
 		strict bool
 		runs   int // until the check has failed
-	}{{time.Microsecond, false, 1}, {time.Hour, false, maxStarved + 1}, {time.Hour, true, 1}} {
+	}{{time.Microsecond, 2, false, 1}, {time.Hour, 2, false, maxStarved + 1}, {time.Hour, 30, false, 1}, {time.Hour, 2, true, 1}} {
+		writeFile(t, memoryInfoFile, fmt.Sprintf("MemTotal:  100 kB\nMemFree:  1 kB\nMemAvailable:  %d kB\n", c.free))
 		setStall(time.Second)
 		k := cluster.CheckSpec{Kind: "http", Target: "http://" + replying(t, nil), Every: time.Second, Timeout: 20 * time.Millisecond, Failures: 1, Strict: c.strict}
 		readings := 0 // the clock is read before and after the run

@@ -1,6 +1,8 @@
 package agent
 
 import (
+	"fmt"
+	"os"
 	"strconv"
 	"strings"
 	"syscall"
@@ -9,7 +11,7 @@ import (
 	"github.com/hanode/hanode/internal/base/human"
 )
 
-var memoryPressureFile = "/proc/pressure/memory"
+var memoryPressureFile, memoryInfoFile = "/proc/pressure/memory", "/proc/meminfo"
 
 // memoryStall returns for how long tasks of this machine have waited for memory since it booted. It is always 0 if the kernel
 // has no pressure stall information (Documentation/accounting/psi.rst).
@@ -30,8 +32,19 @@ func memoryStall() time.Duration {
 // then, until the OOM killer has acted, and a restarted one would be too.
 func whyThrashing(stallBefore, took time.Duration) string {
 	stalled := memoryStall() - stallBefore
-	if stallBefore == 0 || stalled <= took/4 {
+	if stallBefore == 0 || stalled <= took/4 || !memoryIsLow() {
 		return ""
 	}
 	return "this node is short of memory, and its processes waited " + human.Duration(stalled) + " for it"
+}
+
+// memoryIsLow reports whether less than a tenth of the memory is available. Otherwise, a stall is that of one cgroup at its own limit.
+func memoryIsLow() bool {
+	text, _ := os.ReadFile(memoryInfoFile)
+	kib := func(field string) (n int64) {
+		_, rest, _ := strings.Cut(string(text), field)
+		_, _ = fmt.Sscan(rest, &n) // 0 if the file is unreadable
+		return n
+	}
+	return kib("MemAvailable:") < kib("MemTotal:")/10
 }

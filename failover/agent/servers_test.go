@@ -15,6 +15,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/remedy"
 	"github.com/hanode/hanode/internal/test/tier"
 )
 
@@ -53,8 +54,9 @@ func TestDNSSucceedsIfTheServerAnswersForTheName(t *testing.T) {
 	wantResult(t, once(t, "dns", "example.org"+at, tier.Timeout(time.Second)), true, "resolved example.org")
 	wantResult(t, once(t, "dns", "broken.org"+at, tier.Timeout(time.Second)), false, "SERVFAIL")
 	verdictUnlessStrict(t, cluster.CheckSpec{Kind: "dns", Target: "private.org" + at}, "not run", "REFUSED")
-	if r := once(t, "dns", "gone.org"+at, tier.Hang); r.OK || !r.NotFound {
-		t.Errorf("a missing name would restart the server: %+v", r)
+	_, err = askDNS(t.Context(), "gone.org"+at)
+	if cause, _ := causeOf(err); cause != remedy.NotFound {
+		t.Errorf("a missing name would restart the server: %v", err)
 	}
 	wantResult(t, once(t, "dns", "slow.org"+at, tier.Timeout(10*time.Second)), true, "resolved slow.org") // the library's own limit is 2 s
 	wantResult(t, once(t, "dns", "example.org@127.0.0.1:1", 300*time.Millisecond), false, "")

@@ -175,5 +175,5 @@ var (
 		Action:  "Fix the check, and test it with `hanode check run`."})
 	CheckRefused = variant(CheckNotRun,
 		"check {object} on {node} was {output}",
-		"the server is running, but may refuse clients too: correct its certificate, its login rules or the check's account; hanode check run {object} tests it")
+		"the server is running, but may refuse clients too: fix the cause in the message, such as its certificate or a login rule; hanode check run {object} tests it")
 )

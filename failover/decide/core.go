@@ -135,7 +135,10 @@ type service struct {
 
 	startFailed FailedStart
 	retrying    string // see Health
-	cleared     bool   // an operator has cleared the service since its current start began
+
+	missingPage bool // see Health
+
+	cleared bool // an operator has cleared the service since its current start began
 
 	// Leader side.
 	move     *move

@@ -473,7 +473,7 @@ func (c *Core) onHealth(h Health) {
 	}
 	v.report.Ready, v.report.Unhealthy, v.leave = h.Ready && !(h.Standby && v.holder.Renews()), h.Unhealthy, h.Leave
 	v.report.FenceDoubt, v.report.CheckFailed, v.report.Unverified = h.FenceDoubt, h.CheckFailed, h.Unverified
-	v.report.VerifyFailed, v.startFailed, v.retrying = h.VerifyFailed, h.StartFailed, h.Retrying
+	v.report.VerifyFailed, v.startFailed, v.retrying, v.missingPage = h.VerifyFailed, h.StartFailed, h.Retrying, h.MissingPage
 	if h.GaveUp == "" || v.gaveUp != "" {
 		return
 	}

@@ -318,7 +318,9 @@ func (c *Core) grant(v *service, m *move) {
 		dec.NoteCacheLost()
 	}
 	if r, ok := v.released[s.Lock.Epoch]; ok {
-		dec.Reason = r.Reason
+		if dec.Reason = r.Reason; r.MissingPage {
+			dec.NoteMissingPage()
+		}
 		if f := c.facts(v).Follows; f != nil && dec.From != dec.To {
 			dec.Reason = f.Reason
 			if c.applyThatJoined(s, c.st.ServiceByName(f.Service)) != nil {

@@ -137,6 +137,8 @@ type Release struct {
 	Reason  string              `pb:"8"`  // the operator's
 	Since   time.Duration       `pb:"9"`  // since the order, or since the last sign of life: the zero of the time line
 	Flushed bool                `pb:"10"` // the volumes were drained before the tenure ended
+
+	MissingPage bool `pb:"11"` // see Health
 }
 
 // Granted tells at once what the log will tell a little later.
@@ -408,6 +410,7 @@ type Health struct {
 	VerifyFailed bool // see plan.Report
 	StartFailed  FailedStart
 	Retrying     string // not empty: it is still down after on_failure called for a failover, and why
+	MissingPage  bool   // it was given up only because its checks ask for something that the server does not have
 }
 
 // Order is an operator's order to move a service that this member holds.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/plan"
 )
 
 // Cause is why a run of a check did not succeed.
@@ -42,7 +43,7 @@ func For(sv *cluster.ServiceSpec, k *cluster.CheckSpec, cause Cause) Action {
 		return Restart
 	case cause == Recovering:
 		return Wait // a restart would begin the recovery again
-	case cause == NotFound && k.OnFailure == nil:
+	case cause == NotFound && k.OnFailure == nil && sv.OnFailure.Then == "failover" && sv.Run != "everywhere":
 		return FailOver // see WithoutPage
 	case cause == NotFound:
 		return Restart
@@ -68,14 +69,20 @@ func OnFailure(sv *cluster.ServiceSpec, k *cluster.CheckSpec) cluster.OnFailure 
 	return policy
 }
 
-// WithoutPage returns what follows for a server that works, but does not have what its checks ask for. A restart cannot bring that back, but
-// another node may have it. handedOver means that another node has given the service up, and that it has not been ready here since.
-// The nodes then probably share the problem, and further moves would only interrupt the clients that are still served.
-func WithoutPage(sv *cluster.ServiceSpec, handedOver bool) (then string) {
-	if handedOver && sv.OnFailure.Then == "failover" {
+// WithoutPage returns what follows for a server that works, but does not have what its checks ask for. A restart cannot bring that back,
+// but another node may have it. shared means that the previous node gave the service up for the same reason, and that it has not been
+// ready here since. Further moves would then only interrupt the clients that are still served.
+func WithoutPage(shared bool) (then string) {
+	if shared {
 		return "ignore"
 	}
-	return sv.OnFailure.Then
+	return "failover"
+}
+
+// ExcusesThrashing reports whether a timeout may be ignored while the machine is out of memory. A program that replicates itself must fail
+// promptly, because its standby otherwise counts as outdated.
+func ExcusesThrashing(sv *cluster.ServiceSpec, k *cluster.CheckSpec) bool {
+	return For(sv, k, CannotRun) == Alarm && !plan.KeepsOwnState(sv)
 }
 
 // StartTimeout is how long the programs of a service may take to start or to recover.

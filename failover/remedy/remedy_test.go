@@ -86,3 +86,23 @@ func TestAStandbyChecksOnlyStorageThatItHasWithoutTheService(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAServiceThatCanFailOverSkipsTheRestartsForAMissingPage(t *testing.T) {
+	for i, c := range []struct {
+		run, then string
+		want      Action
+	}{{"active", "failover", FailOver}, {"active", "stop", Restart}, {"everywhere", "failover", Restart}} {
+		sv := &cluster.ServiceSpec{Run: c.run, OnFailure: cluster.OnFailure{Then: c.then}}
+		if got := For(sv, &cluster.CheckSpec{Kind: "http"}, NotFound); got != c.want {
+			t.Errorf("case %d: action %d, want %d", i, got, c.want)
+		}
+	}
+}
+
+func TestThrashingExcusesNothingThatAPromotionDependsOn(t *testing.T) {
+	replicating := &cluster.ServiceSpec{Processes: []cluster.ProcessSpec{{Standby: "hot", Promote: []string{"promote"}}}}
+	plain, active, standby := new(cluster.ServiceSpec), &cluster.CheckSpec{From: []string{"active"}}, &cluster.CheckSpec{From: []string{"standby"}}
+	if !ExcusesThrashing(plain, active) || ExcusesThrashing(plain, standby) || ExcusesThrashing(replicating, active) {
+		t.Error("want an excuse only for the active node of a service that does not replicate itself")
+	}
+}

@@ -81,8 +81,8 @@ func (s *Runner) judgeChecks(news string) {
 		s.health.exitedAt = 0
 	}
 	judging := s.readyAt != 0 && !s.recoversFromExit() || s.readyAt == 0 && s.pastStart()
-	worse := s.health.missingPage && failed && !onlyNotFound(all) && !s.recoversFromExit()
-	ill := s.health.unhealthy != ""
+	worse := s.health.missingPage && !onlyNotFound(all) && !s.recoversFromExit() // on_failure has yet to apply to the new fault
+	ill := s.health.unhealthy != "" && !worse
 	if s.readyAt == 0 {
 		why = s.notInTime(why)
 	}
@@ -105,7 +105,7 @@ func (s *Runner) judgeChecks(news string) {
 		s.noteUpEverywhere()
 		s.noteWell()
 		s.RecordSteps()
-	case ready, worse: // the next judgment applies on_failure to the new fault
+	case ready:
 		s.noteWell()
 	case failed && judging && active && !ill && !s.halted.Load():
 		if s.checkFailed.Store(true); onlyNotFound(all) {

@@ -162,14 +162,16 @@ func (s *Runner) noteUp() {
 func (s *Runner) noteFailure(why, then string) { s.noteFailureAs(s.role(), why, then) }
 
 // noteFailureAs does so if it has the same role still: what ended with a tenure does not make the standby unwell.
-func (s *Runner) noteFailureAs(role, why, then string) {
+func (s *Runner) noteFailureAs(role, why, then string) { s.recordFailure(role, why, then, false) }
+
+func (s *Runner) recordFailure(role, why, then string, missingPage bool) {
 	s.mu.Lock()
 	if role != s.role() {
 		s.mu.Unlock()
 		return
 	}
 	s.health.unhealthy, s.health.gaveUp, s.health.then, s.gaveUpAt = why, why, then, time.Now()
-	s.health.missingPage = false
+	s.health.missingPage, s.health.byCheck = missingPage, s.health.byCheck || missingPage
 	if s.serving() {
 		s.outage.begin(why, s.w.Now())
 		s.outage.failsOver, s.outage.spec = then == "failover", s.Spec()
@@ -200,7 +202,7 @@ func (s *Runner) TellHealth() {
 		if s.outage.failsOver && !s.isUp() {
 			h.Retrying = s.outage.why
 		}
-		h.StartFailed = s.failedStart()
+		h.StartFailed, h.MissingPage = s.failedStart(), s.health.missingPage
 	default:
 		h.Unhealthy = h.Unhealthy || s.Needs.ForTakeover(now) != ""
 	}

@@ -21,7 +21,7 @@ import (
 type Move struct {
 	Kind, From, To, Decision, Sentence string
 
-	GaveUp bool // the previous active node handed the service over on its own initiative
+	MissingPage bool // see state.Decision
 }
 
 func (m *Move) failover() bool { return m != nil && (m.Kind == "failover" || m.Kind == "force") }

@@ -6,6 +6,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/agent"
 	"github.com/hanode/hanode/failover/remedy"
+	"github.com/hanode/hanode/failover/supervise"
 )
 
 // onlyNotFound reports whether checks have failed, and all of them only because the server does not have what they ask for.
@@ -22,16 +23,19 @@ func onlyNotFound(results map[string]agent.Status) (found bool) {
 // failWithoutPage marks the service as failed, and leaves its processes running.
 func (s *Runner) failWithoutPage(why string) {
 	s.mu.Lock()
-	served := s.hasServed
+	served, life := s.hasServed, s.life.Load()
 	s.mu.Unlock()
-	var move *Move
-	if grant := cluster.Epoch(s.grant.Load()); !served && !s.RunsEverywhere() {
-		move = s.w.MoveOf(context.Background(), s.No, grant) // it has its own timeout
+	shared := false
+	if !served {
+		move := s.w.MoveOf(context.Background(), s.No, cluster.Epoch(s.grant.Load())) // it has its own timeout
+		shared = move != nil && move.MissingPage
 	}
-	s.markFailed(why, remedy.WithoutPage(s.Spec(), move.failover() && move.GaveUp))
 	s.mu.Lock()
-	s.health.missingPage = s.health.byCheck // unless the tenure has ended
+	outdated := s.hasServed != served || s.life.Load() != life
 	s.mu.Unlock()
+	if !outdated {
+		s.recordFailure(supervise.Active, why, remedy.WithoutPage(shared), true)
+	}
 }
 
 // needsNoRetry reports whether a restart of a service that was given up would be useless, because it has recovered or only lacks a page.

@@ -191,10 +191,9 @@ func TestAMissingPageCausesOneFailoverAndNoRestart(t *testing.T) {
 		served bool
 		want   string
 	}{
-		{Move{Kind: "failover", GaveUp: true}, false, "failed ignore"},
-		{Move{Kind: "failover", GaveUp: true}, true, "failed failover"},
+		{Move{Kind: "failover", MissingPage: true}, false, "failed ignore"},
+		{Move{Kind: "failover", MissingPage: true}, true, "failed failover"},
 		{Move{Kind: "failover"}, false, "failed failover"},
-		{Move{Kind: "switchover"}, false, "failed failover"},
 	} {
 		withRig(t, "", func(r *rig) {
 			r.move = &c.move
@@ -207,11 +206,11 @@ func TestAMissingPageCausesOneFailoverAndNoRestart(t *testing.T) {
 			r.missPage()
 			r.OrderRestart(decide.Restart{Why: "no other node can take over"})
 			r.want("")
-			r.wantHealth(c.want)
-
-			for range 2 { // a fault of another kind is still handled
-				r.result("port", agent.StateFailed)
+			if r.wantHealth(c.want); !r.health.MissingPage {
+				r.t.Error("the next node would not learn the cause")
 			}
+
+			r.result("port", agent.StateFailed) // a fault of another kind is still handled
 			r.wantRecorded("restart 1 of 2")
 		})
 	}

@@ -223,7 +223,7 @@ var everydayMishaps = []mishap{
 	{name: "client-program-missing", on: allServers, lasts: 10, noRestart: true, each: perProgram{
 		"mariadb": hide("/usr/bin/mariadb"), "redis": hide("/usr/bin/redis-cli")}},
 	{name: "home-page-missing", on: allServers, lasts: 10, noRestart: true, each: perProgram{"nginx": hide("/var/www/html")}},
-	{name: "checked-page-missing", on: allServers, lasts: 15, check: `http = "http://$addr/health"`, each: perProgram{
+	{name: "checked-page-missing", on: allServers, lasts: 70, check: `http = "http://$addr/health"`, each: perProgram{
 		"nginx": {prepare: "touch /var/www/html/health", do: "rm /var/www/html/health", proof: "test ! -e /var/www/html/health", undo: "touch /var/www/html/health"}}},
 	{name: "logs-rotated", on: serving, lasts: 3, noRestart: true, each: perProgram{
 		"nginx": {do: "logrotate -f /etc/logrotate.d/nginx", proof: "test -s /var/log/nginx/access.log.1"}}},

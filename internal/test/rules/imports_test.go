@@ -88,7 +88,7 @@ var mayImport = map[string][]string{
 	"failover/plan":      {"cluster", "cluster/lock", "cluster/ticket"},
 	"failover/decide":    {"cluster", "failover/remedy", "failover/claim", "cluster/lock", "cluster/lease", "cluster/state", "cluster/ticket", "failover/alarm", "failover/plan", "failover/uptime", "internal/base/pbwire"},
 	"failover/supervise": {"cluster", "failover/remedy", "internal/base/cgroup", "internal/base/drain", "internal/base/page", "internal/base/rt"},
-	"failover/remedy":    {"cluster"},
+	"failover/remedy":    {"cluster", "failover/plan"},
 	"failover/agent":     {"cluster", "failover/remedy", "failover/supervise", "internal/base/cgroup", "internal/base/rt"},
 	"failover/power":     {"cluster", "failover/supervise", "internal/base/cgroup"},
 	"failover/residue":   {"cluster", "failover/supervise", "internal/base/boottime", "internal/base/cgroup", "internal/base/mounts", "internal/base/smallfile"},
