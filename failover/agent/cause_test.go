@@ -174,6 +174,19 @@ func TestOnlyAnOrdinaryCheckReportsAMissingPage(t *testing.T) {
 	}
 }
 
+func TestAMissingPageDoesNotCountTowardAnotherFailure(t *testing.T) {
+	j, missing, hung := NewJudge(spec3()), Result{NotFound: true}, Result{Hung: true}
+	for i, c := range []struct {
+		result Result
+		want   State
+	}{{Result{OK: true}, StateOK}, {missing, StateFailing}, {missing, StateFailing}, {missing, StateFailed}, {Result{NotRun: true}, StateFailed},
+		{hung, StateFailing}, {hung, StateFailing}, {hung, StateFailed}} {
+		if j.Result(cluster.Instant(i+1), c.result); j.Status().State != c.want || j.Status().NotFound != (i >= 1 && i <= 4) {
+			t.Errorf("result %d: %+v, want %s", i, j.Status(), c.want)
+		}
+	}
+}
+
 func TestACertificateWarnsBeforeItExpires(t *testing.T) {
 	const day = 24 * time.Hour
 	end := time.Date(2030, 1, 2, 3, 4, 0, 0, time.UTC)

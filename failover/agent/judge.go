@@ -85,6 +85,11 @@ func (j *Judge) Result(now cluster.Instant, r Result) (changed bool) {
 	if !r.Starved {
 		j.starved = 0
 	}
+	if j.status.NotFound && r.NotRun {
+		r.NotFound = true // the failure stays what it was
+	} else if j.status.NotFound && !r.NotFound {
+		j.status.Failures = 0 // those runs had a response, so they do not count toward a restart
+	}
 	news := j.results == 1 || j.status.Warning != r.Warning || j.status.NotRun != r.NotRun ||
 		j.status.State == StateFailed && (j.status.Hung != r.Hung || j.status.NotFound != r.NotFound)
 	j.status.Warning, j.status.NotRun, j.status.Hung = r.Warning, r.NotRun, r.Hung
