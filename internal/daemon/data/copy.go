@@ -34,28 +34,29 @@ type Copy struct {
 
 	imageStatus chan struct{} // see noteImages
 
-	mu     sync.Mutex
-	server *server.Server       // nil: none that has opened its copy
-	grant  cluster.Epoch        // of the tenure that it leads; 0: standby
-	ending bool                 // its end was ordered: nobody is to begin anything with it
-	shut   bool                 // ... by whoever ends its tenure too, and the core knows of it
-	cause  string               // why it gave up, in its own words
-	terms  *cluster.ServiceSpec // that it was started with
-	facts  decide.Facts
-	told   chan struct{} // closed and replaced when facts or server change
-	why    string        // why there is no server
-	since  time.Time     // since when none could be started; zero: it is not so
-	begins bool          // one is being started
-	last   server.Status
-	lastAt time.Time
-	pace   pace
-	raws   map[uint64]*link.Raw
-	dials  map[dialled]bool
-	nextID uint64
-	led    bool // the server that ended last was the active's: programs may still use its mounts
-	off    bool // disconnected by an operator
-	held   bool // its copy is being deleted: no server is to begin
-	far    farSide
+	mu       sync.Mutex
+	server   *server.Server       // nil: none that has opened its copy
+	grant    cluster.Epoch        // of the tenure that it leads; 0: standby
+	ending   bool                 // its end was ordered: nobody is to begin anything with it
+	shut     bool                 // ... by whoever ends its tenure too, and the core knows of it
+	cause    string               // why it gave up, in its own words
+	terms    *cluster.ServiceSpec // that it was started with
+	facts    decide.Facts
+	told     chan struct{} // closed and replaced when facts or server change
+	why      string        // why there is no server
+	since    time.Time     // since when none could be started; zero: it is not so
+	begins   bool          // one is being started
+	last     server.Status
+	lastAt   time.Time
+	lastFull time.Time // see spaceLasts
+	pace     pace
+	raws     map[uint64]*link.Raw
+	dials    map[dialled]bool
+	nextID   uint64
+	led      bool // the server that ended last was the active's: programs may still use its mounts
+	off      bool // disconnected by an operator
+	held     bool // its copy is being deleted: no server is to begin
+	far      farSide
 
 	remounted  bool          // see server.Status
 	distrusted string        // see server.Status

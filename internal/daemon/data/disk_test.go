@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -20,7 +21,7 @@ func TestAStandbySaysWhatIsWrongWithTheDiskOfItsCopy(t *testing.T) {
 	disk := t.TempDir()
 	header := filepath.Join(disk, "header")
 	var said []string
-	look := func() { said = append(said, unfitDisk(disk)) }
+	look := func() { why, _ := unfitDisk(disk); said = append(said, why) }
 	err := unix.Mount("tmpfs", disk, "tmpfs", 0, "size=32m")
 	defer unix.Unmount(disk, unix.MNT_DETACH)
 	look()
@@ -48,7 +49,7 @@ func TestAFileSystemThatHasShutDownIsUnfit(t *testing.T) {
 		t.Fatal(err)
 	}
 	disk.Cut(func(string) bool { return true }, true)
-	if why := unfitDisk(disk.Dir); !strings.Contains(why, unix.EIO.Error()) {
+	if why, _ := unfitDisk(disk.Dir); !strings.Contains(why, unix.EIO.Error()) {
 		t.Errorf("got %q", why)
 	}
 }
@@ -56,6 +57,24 @@ func TestAFileSystemThatHasShutDownIsUnfit(t *testing.T) {
 func TestCheckingADiskLeavesNoFileOpen(t *testing.T) {
 	r := newRig(t)
 	dir := r.writeHeader("5e")
-	r.wantFault("^statfs", func() error { return errors.New(unfitDisk(dir)) })
+	r.wantFault("^statfs", func() error { why, _ := unfitDisk(dir); return errors.New(why) })
 	r.equal("open files", sysfault.OpenFiles(dir), "[]")
+}
+
+func TestAStandbyWaitsForTheActiveNodeToNoticeFreedSpace(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root, for a file system of its own")
+	}
+	withRig(t, func(r *rig) {
+		dir := r.writeHeader("5e")
+		r.must(unix.Mount("tmpfs", dir, "tmpfs", 0, "size=32m"))
+		defer unix.Unmount(dir, unix.MNT_DETACH)
+		r.must(os.WriteFile(dir+"/header", make([]byte, 30<<20), 0o600))
+		r.wantText(r.v.Unkeepable(), "is full")
+		r.must(os.Truncate(dir+"/header", 1))
+		r.pass(3 * time.Second) // the active node looks every 2 s
+		r.wantText(r.v.Unkeepable(), "was full")
+		r.pass(time.Second)
+		r.equal("obstacle", r.v.Unkeepable(), "")
+	})
 }
