@@ -352,13 +352,6 @@ func (v *Copy) mounts() (out []string) {
 	return out
 }
 
-func (v *Copy) backings() (out []string) {
-	for _, d := range v.Spec().Volumes {
-		out = append(out, d.Backing)
-	}
-	return out
-}
-
 func (v *Copy) setOff(off bool) {
 	v.mu.Lock()
 	v.off = off

@@ -72,3 +72,10 @@ func unfitDisk(backing string) (why string, full bool) {
 	}
 	return "", false
 }
+
+func (v *Copy) backings() (out []string) {
+	for _, d := range v.Spec().Volumes {
+		out = append(out, d.Backing)
+	}
+	return out
+}

@@ -72,7 +72,7 @@ func TestAStandbyWaitsForTheActiveNodeToNoticeFreedSpace(t *testing.T) {
 		r.must(os.WriteFile(dir+"/header", make([]byte, 30<<20), 0o600))
 		r.wantText(r.v.Unkeepable(), "is full")
 		r.must(os.Truncate(dir+"/header", 1))
-		r.pass(3 * time.Second) // the active node looks every 2 s
+		r.pass(3 * time.Second) // less than spaceLasts
 		r.wantText(r.v.Unkeepable(), "was full")
 		r.pass(time.Second)
 		r.equal("obstacle", r.v.Unkeepable(), "")

@@ -59,7 +59,7 @@ func TestEachActionReachesTheRunner(t *testing.T) {
 			{decide.Extend{Epoch: 2, Deadline: 90, First: true}, "active", 2, 90},
 			{decide.Lower{Epoch: 2, Deadline: 50}, "", 2, 50},
 			{decide.Bumped{Epoch: 3}, "", 3, 50},
-			{decide.Restart{}, "stop active", 3, 50},
+			{decide.Restart{Ordered: true}, "stop active", 3, 50},
 			{decide.Prepare{Epoch: 3, Stop: true}, "stop", 3, 50},
 			{decide.Restore{Epoch: 3}, "active", 3, 50},
 		} {
