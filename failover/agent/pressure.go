@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"fmt"
 	"os"
 	"strconv"
 	"strings"
@@ -9,9 +8,10 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/base/human"
+	"github.com/hanode/hanode/internal/base/meminfo"
 )
 
-var memoryPressureFile, memoryInfoFile = "/proc/pressure/memory", "/proc/meminfo"
+var memoryPressureFile, memoryInfoFile = "/proc/pressure/memory", meminfo.Path
 
 // memoryStall returns for how long tasks of this machine have waited for memory since it booted. It is always 0 if the kernel
 // has no pressure stall information (Documentation/accounting/psi.rst).
@@ -41,10 +41,6 @@ func whyThrashing(stallBefore, took time.Duration) string {
 // memoryIsLow reports whether less than a tenth of the memory is available. Otherwise, a stall is that of one cgroup at its own limit.
 func memoryIsLow() bool {
 	text, _ := os.ReadFile(memoryInfoFile)
-	kib := func(field string) (n int64) {
-		_, rest, _ := strings.Cut(string(text), field)
-		_, _ = fmt.Sscan(rest, &n) // 0 if the file is unreadable
-		return n
-	}
-	return kib("MemAvailable:") < kib("MemTotal:")/10
+	fields := meminfo.Parse(string(text)) // empty if the file is unreadable
+	return fields["MemAvailable"] < fields["MemTotal"]/10
 }

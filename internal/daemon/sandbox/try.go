@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/meminfo"
 )
 
 // Rehearsal is the result of `hanode service try`.
@@ -74,11 +74,8 @@ func Rehearse(ctx context.Context, c Trial, service, node string) (Rehearsal, er
 
 // availableMemory returns how many bytes the machine can spare without swapping, or 0 if that is unknown.
 func availableMemory() int64 {
-	text, _ := os.ReadFile("/proc/meminfo")
-	_, rest, _ := strings.Cut(string(text), "MemAvailable:")
-	var kib int64
-	_, _ = fmt.Sscan(rest, &kib)
-	return kib << 10
+	text, _ := os.ReadFile(meminfo.Path)
+	return meminfo.Parse(string(text))["MemAvailable"]
 }
 
 // addMissingNetworks gives each virtual IP an interface. The spec may have addresses that only the other site uses.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"os"
 	"path"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/lazyregexp"
+	"github.com/hanode/hanode/internal/base/meminfo"
 	"github.com/hanode/hanode/internal/daemon/verify"
 )
 
@@ -104,19 +106,12 @@ func (c *collection) cpus() (n int, _ error) {
 }
 
 func (c *collection) memory() (map[string]int64, error) {
-	text, err := c.text("/proc/meminfo")
-	out := map[string]int64{}
-	for line := range strings.Lines(text) {
-		name, rest, _ := strings.Cut(line, ":")
-		var n int64
-		if _, err := fmt.Sscan(rest, &n); err == nil && slices.Contains([]string{"MemTotal", "MemAvailable", "HugePages_Total"}, name) {
-			if strings.Contains(rest, "kB") {
-				n <<= 10
-			}
-			out[name] = n
-		}
-	}
-	return out, err
+	text, err := c.text(meminfo.Path)
+	fields := meminfo.Parse(text)
+	maps.DeleteFunc(fields, func(name string, _ int64) bool {
+		return !slices.Contains([]string{"MemTotal", "MemAvailable", "HugePages_Total"}, name)
+	})
+	return fields, err
 }
 
 func (c *collection) steal() (float64, error) {
