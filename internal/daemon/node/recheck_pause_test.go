@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -22,5 +23,16 @@ func TestAnUnverifiedStandbyEndsThePauseBetweenRechecks(t *testing.T) {
 		pass(round * 3 / 2)
 		r.host(cluster.ServiceSpec{Name: "db", Verifies: []cluster.VerifySpec{{Name: "license"}}})
 		r.equal("the pause with a new standby", <-paused, 2*round)
+	})
+}
+
+func TestVerificationDoesNotCompeteWithAFailover(t *testing.T) {
+	withMember(t, func(r *rig, n *Node) {
+		ctx, cancel := context.WithCancel(r.Context())
+		defer cancel()
+		began := time.Now()
+		wake(n.recheckNow)
+		n.paceRechecks(ctx, func() bool { cancel(); return false })
+		r.equal("the time until the first verification", time.Since(began), 100*time.Millisecond)
 	})
 }

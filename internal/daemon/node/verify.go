@@ -26,18 +26,34 @@ func (n *Node) keepVerifying(ctx context.Context) error {
 const recheckFirst = 25 * time.Millisecond
 
 // recheckDelay leaves the CPUs to a service that has just moved and to its clients. Verification runs at the daemon's real-time priority,
-// and would add several milliseconds to the outage on a small machine.
+// and would add several milliseconds to the outage on a small machine. A lower priority is no alternative, because a thread that is
+// preempted while it holds a lock, including one of the Go runtime, would delay the renewal of leases.
 const recheckDelay = 100 * time.Millisecond
 
 // keepRechecking verifies the standbys whenever the last result is outdated.
 func (n *Node) keepRechecking(ctx context.Context) error {
+	n.paceRechecks(ctx, func() bool {
+		pending := n.operator.Verifier.Recheck(ctx)
+		failed := n.operator.Verifier.FailuresHere()
+		for _, s := range n.list() {
+			if !s.IsActive() {
+				s.SetVerified(n.operator.Verifier.Verified(s.Name), failed[s.Name] > 0)
+			}
+		}
+		return pending
+	})
+	return nil
+}
+
+// paceRechecks calls recheck regularly until ctx ends, and sooner after a change or while it reports pending work.
+func (n *Node) paceRechecks(ctx context.Context, recheck func() (pending bool)) {
 	t := rt.NewTicker(healthEvery)
 	defer t.Stop()
 	var again <-chan time.Time
 	for pause := recheckFirst; ; pause = min(2*pause, healthEvery) {
 		select {
 		case <-ctx.Done():
-			return nil
+			return
 		case <-n.recheckNow:
 			pause = recheckFirst
 			time.Sleep(recheckDelay)
@@ -46,17 +62,10 @@ func (n *Node) keepRechecking(ctx context.Context) error {
 			t.Next()
 		}
 		began := time.Now()
-		if again = nil; n.operator.Verifier.Recheck(ctx) && pause < healthEvery {
+		if again = nil; recheck() && pause < healthEvery {
 			again = time.After(pause)
 		}
-		took := time.Since(began)
-		failed := n.operator.Verifier.FailuresHere()
-		for _, s := range n.list() {
-			if !s.IsActive() {
-				s.SetVerified(n.operator.Verifier.Verified(s.Name), failed[s.Name] > 0)
-			}
-		}
-		n.restAfterRecheck(ctx, took)
+		n.restAfterRecheck(ctx, time.Since(began))
 	}
 }
 

@@ -206,20 +206,6 @@ func TestANewStandbyIsVerifiedWithinASecond(t *testing.T) {
 	})
 }
 
-func TestVerificationDoesNotCompeteWithAFailover(t *testing.T) {
-	bubble.Run(t, func(w *bubble.World) {
-		a, _, _ := startDB(w, `verify "license" { exec = ["/bin/true", "license"] }`+"\non_failure { restarts = 0 }", "")
-		time.Sleep(7 * time.Second)
-		before := len(w.Calls("license"))
-		a.Crash("db")
-		wantActiveWithin(w, "b", 90*time.Millisecond)
-		if runs := len(w.Calls("license")) - before; runs != 0 {
-			w.Errorf("%d verifications ran during the failover", runs)
-		}
-		w.Until("the new standby is verified", func() bool { return len(w.Calls("license")) > before })
-	})
-}
-
 func TestAStandbyProtectsNothingUntilItIsVerified(t *testing.T) {
 	bubble.Run(t, func(w *bubble.World) {
 		var status atomic.Int32
