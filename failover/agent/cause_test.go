@@ -180,9 +180,23 @@ func TestAMissingPageDoesNotCountTowardAnotherFailure(t *testing.T) {
 		result Result
 		want   State
 	}{{Result{OK: true}, StateOK}, {missing, StateFailing}, {missing, StateFailing}, {missing, StateFailed}, {Result{NotRun: true}, StateFailed},
-		{hung, StateFailing}, {hung, StateFailing}, {hung, StateFailed}} {
-		if j.Result(cluster.Instant(i+1), c.result); j.Status().State != c.want || j.Status().NotFound != (i >= 1 && i <= 4) {
+		{hung, StateFailed}, {hung, StateFailed}, {hung, StateFailed}} {
+		if j.Result(cluster.Instant(i+1), c.result); j.Status().State != c.want || j.Status().NotFound != (i >= 1 && i <= 6) || j.Status().Hung != (i == 7) {
 			t.Errorf("result %d: %+v, want %s", i, j.Status(), c.want)
+		}
+	}
+}
+
+func TestAlternatingKindsOfFailureFailACheck(t *testing.T) {
+	byTime := spec3()
+	byTime.For = 2 * time.Second
+	for _, spec := range []cluster.CheckSpec{spec3(), byTime} {
+		j := NewJudge(spec)
+		j.Result(1, Result{OK: true})
+		for i := 1; i <= 8; i++ {
+			if j.Result(cluster.Instant(i)*cluster.Instant(time.Second), Result{NotFound: i%2 == 1}); (j.Status().State == StateFailed) != (i >= 3) {
+				t.Errorf("for = %s, failure %d: %+v", spec.For, i, j.Status())
+			}
 		}
 	}
 }

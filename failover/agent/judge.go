@@ -46,6 +46,8 @@ type Judge struct {
 	counted  cluster.Instant // beginning of the run whose failure counted last
 	answered cluster.Instant // of the last success or refusal
 	starved  int             // runs in a row that the node was too busy for
+	faults   int             // failures of another kind since the last run that found the page missing
+	faultsAt cluster.Instant // of the first of them
 }
 
 // maxStarved is how many of them in a row say nothing.
@@ -85,11 +87,8 @@ func (j *Judge) Result(now cluster.Instant, r Result) (changed bool) {
 	if !r.Starved {
 		j.starved = 0
 	}
-	if j.status.NotFound && r.NotRun {
-		r.NotFound = true // the failure stays what it was
-	} else if j.status.NotFound && !r.NotFound {
-		j.status.Failures = 0 // those runs had a response, so they do not count toward a restart
-	}
+	r.NotFound = j.stillNotFound(now, r)
+	r.Hung = r.Hung && !r.NotFound
 	news := j.results == 1 || j.status.Warning != r.Warning || j.status.NotRun != r.NotRun ||
 		j.status.State == StateFailed && (j.status.Hung != r.Hung || j.status.NotFound != r.NotFound)
 	j.status.Warning, j.status.NotRun, j.status.Hung = r.Warning, r.NotRun, r.Hung
@@ -116,6 +115,27 @@ func (j *Judge) Result(now cluster.Instant, r Result) (changed bool) {
 	return j.Tick(now) || news
 }
 
+// stillNotFound reports whether the current failures count as a missing page. Runs that had a response do not count toward a restart,
+// so that lasts until faults of another kind have reached the limit by themselves.
+func (j *Judge) stillNotFound(now cluster.Instant, r Result) bool {
+	switch {
+	case r.OK || r.NotFound || r.Cause == remedy.Refusal || !j.status.NotFound:
+		j.faults = 0
+		return r.NotFound
+	case r.NotRun:
+		return true
+	}
+	if j.faults++; j.faults == 1 {
+		j.faultsAt = now
+	}
+	return !j.atLimit(j.faults, now.Sub(j.faultsAt))
+}
+
+// atLimit reports whether consecutive failures make the check failed.
+func (j *Judge) atLimit(failures int, lasted time.Duration) bool {
+	return j.spec.For > 0 && lasted >= j.spec.For || j.spec.For <= 0 && failures >= j.spec.Failures
+}
+
 // slack is how much too early a run may begin and yet count as the next one: a run may be late, and the one after it not.
 const slack = 20 * time.Millisecond
 
@@ -124,7 +144,7 @@ func (j *Judge) Tick(now cluster.Instant) (changed bool) {
 	switch {
 	case j.status.Failures == 0 || j.status.NotRun:
 		return false
-	case j.spec.For > 0 && now.Sub(j.failedAt) >= j.spec.For, j.spec.For <= 0 && j.status.Failures >= j.spec.Failures:
+	case j.atLimit(j.status.Failures, now.Sub(j.failedAt)):
 		return j.become(now, StateFailed)
 	}
 	return j.become(now, StateFailing)
