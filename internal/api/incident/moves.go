@@ -53,6 +53,10 @@ func (t *Tracker) Moved(m Move, now time.Time) {
 				r.Began = since
 			}
 		}
+	} else if m.Reason == NodeLost { // the outage stays in the incident that began it
+		if loss := t.causeOf(m, now); loss != r {
+			loss.AlreadyDown, t.changed = addOnce(loss.AlreadyDown, m.Service), true
+		}
 	}
 	if m.Reason == ServiceFailed {
 		r.blame(m.From)

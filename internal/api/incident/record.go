@@ -21,8 +21,10 @@ type record struct {
 	Missing  []string `json:",omitempty"` // for a lost quorum: the voters that were unreachable
 	AlsoOn   []string `json:",omitempty"` // for failed services: the other nodes on which they failed afterwards
 	Handover string   `json:",omitempty"` // for a node: a sentence about the services that it handed over as its daemon stopped
-	Reverted string   `json:",omitempty"` // for failed services: the planned move that was rolled back, as in "drain of a"
-	Severity string
+
+	AlreadyDown []string `json:",omitempty"` // for a node: services that failed over from it, and whose outage another incident records
+	Reverted    string   `json:",omitempty"` // for failed services: the planned move that was rolled back, as in "drain of a"
+	Severity    string
 	lifetime
 	evidence
 	attention
@@ -370,6 +372,9 @@ func (r *record) summarize(in *api.Incident) {
 		in.LongestOutageMs, in.LongestOutageBound = longest.OutageMs, longest.OutageBound
 	}
 	text := []string{r.Handover, failedOver(moved, targets)}
+	if earlier := r.AlreadyDown; len(earlier) > 0 {
+		text = append(text, services(earlier)+agree(earlier, " was", " were")+" already down, and failed over.")
+	}
 	if back := r.names(func(o *outage) bool { return o.Returned }); len(back) > 0 {
 		text = append(text, services(back)+" returned from the other site.")
 	}
@@ -394,7 +399,7 @@ func (r *record) summarize(in *api.Incident) {
 		}
 	}
 	switch {
-	case longest == nil && r.Handover != "":
+	case longest == nil && (r.Handover != "" || len(r.AlreadyDown) > 0):
 		text = append(text, "No other service was moved or seen to be down.")
 	case longest == nil:
 		text = append(text, "No service was moved or seen to be down.")

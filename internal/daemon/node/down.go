@@ -205,10 +205,11 @@ func downText(sv *api.Service, clients api.Clients, awaits string) (text, remedy
 		return fmt.Sprintf("%s%s. No reachable node is serving it: %s", down, waits, why), cmp.Or(awaits, "hanode explain "+sv.Name)
 	}
 	text = fmt.Sprintf("%s is down%s. It is not running on %s: %s", sv.Name, waits, sv.Active, why)
+	repair := fmt.Sprintf("check its output with hanode service logs %[1]s; after fixing the cause, run hanode service restart %[1]s", sv.Name)
 	if len(sv.Processes) > 0 && !slices.ContainsFunc(sv.Processes, func(p api.Process) bool { return p.State != "running" }) {
 		text = fmt.Sprintf("%s is down%s. It is running on %s, but is unhealthy: %s", sv.Name, waits, sv.Active, why)
+		repair = fmt.Sprintf("find the cause with hanode check list %[1]s and hanode service logs %[1]s; if it does not recover once that is fixed, run hanode service restart %[1]s", sv.Name)
 	}
-	repair := fmt.Sprintf("check its output with hanode service logs %[1]s; after fixing the cause, run hanode service restart %[1]s", sv.Name)
 	if awaits != "" {
 		return text, fmt.Sprintf("to fail over to another node, run %s; to keep it on this node, %s", awaits, repair)
 	}

@@ -113,7 +113,7 @@ func TestTheAlarmTheIncidentAndTheAvailabilityAgreeOnAnOutage(t *testing.T) {
 		ping.Store(1)
 		w.Until("the check fails", func() bool { return a.Service("db").State != api.StateActive })
 		time.Sleep(15 * time.Second)
-		mentions(w, b.Status().Alarms, "db is down. It is running on a, but is unhealthy")
+		mentions(w, b.Status().Alarms, "db is down. It is running on a, but is unhealthy", "if it does not recover once that is fixed")
 		mentions(w, b.Status().Headline, "Level:crit", "db is down.")
 		time.Sleep(20 * time.Second)
 		ping.Store(0)
@@ -215,5 +215,19 @@ func TestARelapseAfterASpecChangeOffersTheRevert(t *testing.T) {
 		ping.Store(1)
 		w.Until("the revert is offered", func() bool { return strings.Contains(fmt.Sprint(a.Status().Alarms), "hanode spec revert 1;") })
 		mentions(w, bubble.Do(a, api.OpIncident, ""), "The latest outage began", "after root applied spec version 2.")
+	})
+}
+
+func TestTheIncidentOfALostNodeNamesAServiceThatWasAlreadyDown(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		ping := switchablePing(w)
+		a, b, _ := startDB(w, pingCheck+`on_failure { then = "ignore" }`, "")
+		ping.Store(1)
+		time.Sleep(time.Minute)
+		w.Kill(a)
+		ping.Store(0)
+		awaitActive(w, "b")
+		time.Sleep(15 * time.Second)
+		mentions(w, bubble.Do(b, api.OpIncidents, api.IncidentQuery{}), "db was already down, and failed over. No other service was moved", "!No service was moved")
 	})
 }
