@@ -18,6 +18,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/base/human"
+	"github.com/hanode/hanode/internal/base/sockets"
 )
 
 // dialTCP succeeds if somebody accepts a connection. It is closed by a reset, so that it leaves no TIME-WAIT behind.
@@ -35,7 +36,7 @@ func dialTCP(ctx context.Context, target string) (string, error) {
 // dial connects, but not to itself: on one host, a connection to a port of the ephemeral range where nobody listens can
 // meet itself (simultaneous open, RFC 9293 3.5).
 func dial(ctx context.Context, network, target string) (net.Conn, error) {
-	conn, err := new(net.Dialer).DialContext(ctx, network, target)
+	conn, err := sockets.Dial(ctx, net.Dialer{}, network, target)
 	if err != nil {
 		return nil, err
 	}

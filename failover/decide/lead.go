@@ -318,7 +318,7 @@ func (c *Core) grant(v *service, m *move) {
 		dec.NoteCacheLost()
 	}
 	if r, ok := v.released[s.Lock.Epoch]; ok {
-		if dec.Reason = r.Reason; r.MissingPage {
+		if dec.Reason = r.Reason; r.MissingPage && dec.From != dec.To {
 			dec.NoteMissingPage()
 		}
 		if f := c.facts(v).Follows; f != nil && dec.From != dec.To {

@@ -44,10 +44,15 @@ func Simulated() Network {
 
 // DialTCP connects to an address with d.
 func DialTCP(ctx context.Context, d net.Dialer, address string) (net.Conn, error) {
+	return Dial(ctx, d, "tcp", address)
+}
+
+// Dial is DialTCP for any network. A simulated connection is always a stream.
+func Dial(ctx context.Context, d net.Dialer, network, address string) (net.Conn, error) {
 	if n := Simulated(); n != nil {
 		return n.Dial(ctx, d, address)
 	}
-	return d.DialContext(ctx, "tcp", address)
+	return d.DialContext(ctx, network, address)
 }
 
 // ResetOnClose makes Close discard the unsent data of a TCP connection and reset it.

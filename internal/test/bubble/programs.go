@@ -3,6 +3,7 @@ package bubble
 import (
 	"context"
 	"errors"
+	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
@@ -39,6 +40,20 @@ type Call struct {
 // No program is executed, but its path must exist: use ["/bin/true", NAME].
 func (w *World) OnProgram(name string, f func(Call) (status int, output string)) {
 	w.locked(func() { w.programs[name] = f })
+}
+
+// ServeHTTP returns the URL of a server that responds to each node with the given status, until the test ends.
+func (w *World) ServeHTTP(status func(node string) int) (url string) {
+	const address = "127.0.0.1:8080"
+	ln, err := w.net.Listen(address)
+	w.Must(err)
+	server := &http.Server{Handler: http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
+		from := netip.MustParseAddrPort(r.RemoteAddr).Addr()
+		out.WriteHeader(status(w.machines[slices.IndexFunc(w.machines, func(m *Machine) bool { return m.Addr == from })].Name))
+	})}
+	go server.Serve(ln)
+	w.Cleanup(func() { server.Close() })
+	return "http://" + address + "/health"
 }
 
 // Calls returns the runs of a program so far. The names "start" and "stop" select the starts and the graceful stops of

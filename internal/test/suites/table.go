@@ -131,7 +131,8 @@ var table = []entry{
 
 	// Models and predictions
 	{suite, "model", "hours", "The model checks with larger bounds", "", []step{
-		{env: "HANODE_MODEL=deep", packages: model + " ./cluster/ticket"}}},
+		{env: "HANODE_MODEL=deep", packages: model + " ./cluster/ticket"},
+		{env: "HANODE_MODEL=deep", packages: "./internal/test/bubble", run: "^TestModel"}}},
 	{suite, "sim", "1 h", "The simulator with more seeds", "", []step{
 		{env: "HANODE_SIM_SEEDS=${SEEDS:-10000}", packages: sim}}},
 	{suite, "sim-sites", "hours", "Two simulated sites", "", []step{
