@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/agent"
@@ -28,7 +29,9 @@ func (s *Runner) failWithoutPage(why string) {
 	shared := false
 	if !served {
 		move := s.w.MoveOf(context.Background(), s.No, cluster.Epoch(s.grant.Load())) // it has its own timeout
-		shared = move != nil && move.MissingPage
+		if shared = move != nil && move.MissingPage; shared {
+			why += fmt.Sprintf(". %s had the same result, so the service is neither restarted nor moved. Restore the page, or run hanode switchover %s if another node has it", move.From, s.Name)
+		}
 	}
 	s.mu.Lock()
 	outdated := s.hasServed != served || s.life.Load() != life

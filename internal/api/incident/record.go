@@ -373,7 +373,11 @@ func (r *record) summarize(in *api.Incident) {
 	}
 	text := []string{r.Handover, failedOver(moved, targets)}
 	if earlier := r.AlreadyDown; len(earlier) > 0 {
-		text = append(text, services(earlier)+agree(earlier, " was", " were")+" already down, and failed over.")
+		also := ""
+		if len(in.Services) > 0 {
+			also = "In addition, "
+		}
+		text = append(text, also+services(earlier)+agree(earlier, " was", " were")+" already down, and failed over.")
 	}
 	if back := r.names(func(o *outage) bool { return o.Returned }); len(back) > 0 {
 		text = append(text, services(back)+" returned from the other site.")

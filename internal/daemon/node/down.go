@@ -10,6 +10,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/agent"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/notify"
@@ -125,7 +126,7 @@ func (n *Node) recordDown(ctx context.Context, sv *api.Service) {
 
 // notRunning is the event for a service that is down on its active node. With a standby, a failover may still follow.
 func notRunning(sv *api.Service) string {
-	text := sv.Name + " is not running on " + sv.Active
+	text := sv.Failure()
 	if sv.Standby == "" {
 		text += ", and no other node can take over"
 	}
@@ -185,6 +186,9 @@ func downText(sv *api.Service, clients api.Clients, awaits string) (text, remedy
 		return sv.Name + " is down: " + why, fmt.Sprintf("hanode explain %[1]s; after fixing the cause, run hanode service clear %[1]s", sv.Name)
 	}
 	if incident.Overdue(sv) {
+		if i := slices.IndexFunc(sv.Checks, func(c api.Check) bool { return c.From == sv.Active && c.State == string(agent.StateFailed) }); i >= 0 {
+			why += fmt.Sprintf(" (check %s: %s)", sv.Checks[i].Name, sv.Checks[i].Output)
+		}
 		return fmt.Sprintf("%s is down. It has not been ready since %s: %s", sv.Name, sv.UnservedSince.Format("15:04:05 MST"), why),
 			fmt.Sprintf("hanode check list %[1]s; hanode service logs %[1]s", sv.Name)
 	}
@@ -206,7 +210,7 @@ func downText(sv *api.Service, clients api.Clients, awaits string) (text, remedy
 	}
 	text = fmt.Sprintf("%s is down%s. It is not running on %s: %s", sv.Name, waits, sv.Active, why)
 	repair := fmt.Sprintf("check its output with hanode service logs %[1]s; after fixing the cause, run hanode service restart %[1]s", sv.Name)
-	if len(sv.Processes) > 0 && !slices.ContainsFunc(sv.Processes, func(p api.Process) bool { return p.State != "running" }) {
+	if sv.ProcessesRun() {
 		text = fmt.Sprintf("%s is down%s. It is running on %s, but is unhealthy: %s", sv.Name, waits, sv.Active, why)
 		repair = fmt.Sprintf("find the cause with hanode check list %[1]s and hanode service logs %[1]s; if it does not recover once that is fixed, run hanode service restart %[1]s", sv.Name)
 	}

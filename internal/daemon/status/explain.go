@@ -62,7 +62,7 @@ func whyNotServing(s *api.Service) string {
 	case s.Recovering:
 		text = s.Name + " is running again on " + s.Active + ", but is not yet stable after its failure"
 	case s.State == api.StateFailed:
-		text = s.Name + " is not running on " + s.Active
+		text = s.Failure()
 	default:
 		text = s.Name + " is " + s.State
 	}

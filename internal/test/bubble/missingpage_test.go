@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/test/bubble"
 )
@@ -145,5 +146,18 @@ func TestAMissingPageOfThePreviousNodeNoLongerCountsOnceTheServiceWasReady(t *te
 		spec = strings.Replace(spec, `check "page"`, withVIP+`check "page"`, 1) // the runner is recreated
 		_, _ = bubble.Try(all[0], api.OpApply, api.ApplyRequest{Text: spec})    // it does not become ready
 		awaitActive(w, "a")
+	})
+}
+
+func TestTheOperatorLearnsWhyAServiceStaysWithoutItsPage(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		var missingOn atomic.Value
+		all, spec := startWithPage(w, "abw", &missingOn)
+		all[0].Apply(strings.Replace(spec, `"5s"`, `"40s"`, 1))
+		time.Sleep(10 * time.Second)
+		missingOn.Store("ab")
+		awaitAlarm(w, all[1], alarm.Down, "not ready on b yet (check page: 404 Not Found)")
+		awaitAlarm(w, all[1], alarm.Down, "a had the same result, so the service is neither restarted nor moved. Restore the page, or run hanode switchover db")
+		awaitEvent(w, all[1], "db is unhealthy on b")
 	})
 }
