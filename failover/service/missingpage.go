@@ -2,7 +2,6 @@ package service
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/agent"
@@ -30,7 +29,7 @@ func (s *Runner) failWithoutPage(why string) {
 	if !served {
 		move := s.w.MoveOf(context.Background(), s.No, cluster.Epoch(s.grant.Load())) // it has its own timeout
 		if shared = move != nil && move.MissingPage; shared {
-			why += fmt.Sprintf(". %s had the same result, so the service is neither restarted nor moved. Restore the page, or run hanode switchover %s if another node has it", move.From, s.Name)
+			why += ". " + move.From + " had the same result, so the service was neither restarted nor moved"
 		}
 	}
 	s.mu.Lock()

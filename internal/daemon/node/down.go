@@ -126,11 +126,19 @@ func (n *Node) recordDown(ctx context.Context, sv *api.Service) {
 
 // notRunning is the event for a service that is down on its active node. With a standby, a failover may still follow.
 func notRunning(sv *api.Service) string {
-	text := sv.Failure()
+	text := sv.Name + " is not running on " + sv.Active
+	if processesRun(sv) {
+		text = sv.Name + " is unhealthy on " + sv.Active
+	}
 	if sv.Standby == "" {
 		text += ", and no other node can take over"
 	}
 	return text + ": " + cmp.Or(sv.Note, "the cause is unknown")
+}
+
+// processesRun reports whether a service has processes, and all of them run on this node.
+func processesRun(sv *api.Service) bool {
+	return len(sv.Processes) > 0 && !slices.ContainsFunc(sv.Processes, func(p api.Process) bool { return p.State != "running" })
 }
 
 // unmadeWhy returns why a service cannot be set up here, or "".
@@ -210,9 +218,12 @@ func downText(sv *api.Service, clients api.Clients, awaits string) (text, remedy
 	}
 	text = fmt.Sprintf("%s is down%s. It is not running on %s: %s", sv.Name, waits, sv.Active, why)
 	repair := fmt.Sprintf("check its output with hanode service logs %[1]s; after fixing the cause, run hanode service restart %[1]s", sv.Name)
-	if sv.ProcessesRun() {
+	if processesRun(sv) {
 		text = fmt.Sprintf("%s is down%s. It is running on %s, but is unhealthy: %s", sv.Name, waits, sv.Active, why)
 		repair = fmt.Sprintf("find the cause with hanode check list %[1]s and hanode service logs %[1]s; if it does not recover once that is fixed, run hanode service restart %[1]s", sv.Name)
+		if sv.Standby != "" && awaits == "" {
+			repair += fmt.Sprintf("; if %s does not have the problem, run hanode switchover %s", sv.Standby, sv.Name)
+		}
 	}
 	if awaits != "" {
 		return text, fmt.Sprintf("to fail over to another node, run %s; to keep it on this node, %s", awaits, repair)

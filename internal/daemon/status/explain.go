@@ -62,7 +62,7 @@ func whyNotServing(s *api.Service) string {
 	case s.Recovering:
 		text = s.Name + " is running again on " + s.Active + ", but is not yet stable after its failure"
 	case s.State == api.StateFailed:
-		text = s.Failure()
+		text = s.Name + " has failed on " + s.Active // only that node knows whether its processes run
 	default:
 		text = s.Name + " is " + s.State
 	}

@@ -42,7 +42,7 @@ func TestANodeWithoutQuorumSaysWhereAServiceMayBeRunning(t *testing.T) {
 
 func TestExplainSaysWhyAServiceWithAnActiveNodeIsDown(t *testing.T) {
 	s := &api.Service{Name: "db", State: api.StateFailed, Active: "b", Note: "it exited"}
-	if got := whyNotServing(s); got != "db is not running on b: it exited" {
+	if got := whyNotServing(s); got != "db has failed on b: it exited" {
 		t.Error(got)
 	}
 	s.Outlook, s.Note = api.OutlookFailsEverywhere, "it fails on every node"

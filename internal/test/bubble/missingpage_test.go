@@ -157,7 +157,8 @@ func TestTheOperatorLearnsWhyAServiceStaysWithoutItsPage(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		missingOn.Store("ab")
 		awaitAlarm(w, all[1], alarm.Down, "not ready on b yet (check page: 404 Not Found)")
-		awaitAlarm(w, all[1], alarm.Down, "a had the same result, so the service is neither restarted nor moved. Restore the page, or run hanode switchover db")
+		awaitAlarm(w, all[1], alarm.Down, "a had the same result, so the service was neither restarted nor moved")
+		mentions(w, all[1].Status().Alarms, "if a does not have the problem, run hanode switchover db")
 		awaitEvent(w, all[1], "db is unhealthy on b")
 	})
 }
