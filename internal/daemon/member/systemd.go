@@ -20,7 +20,7 @@ func Notify(ctx context.Context, socket string, members ...*Member) error {
 }
 
 const (
-	notifyEvery = time.Second           // how often the manager hears from a daemon that has no watchdog
+	notifyEvery = time.Second           // how often the status is compared with the one that was last sent
 	notifyStart = 20 * time.Millisecond // how often a start is looked at until it is ready
 )
 
@@ -29,9 +29,9 @@ func NotifyOf(ctx context.Context, socket string, members func() []*Member) erro
 	if ok, err := daemon.SdNotify(false, "STATUS=starting"); !ok || err != nil {
 		return nil // nobody listens
 	}
-	every := notifyEvery
+	every, watched := notifyEvery, false
 	if d, err := daemon.SdWatchdogEnabled(false); err == nil && d > 0 {
-		every = min(every, d/3)
+		every, watched = min(every, d/3), true
 	}
 	t := rt.NewTicker(notifyStart)
 	defer func() { t.Stop() }()
@@ -52,7 +52,8 @@ func NotifyOf(ctx context.Context, socket string, members func() []*Member) erro
 			said = status
 			say(status)
 		}
-		if alive {
+		// Each message wakes systemd. If memory is exhausted, it must then read its code from disk again, which postpones the OOM killer.
+		if alive && watched {
 			say(daemon.SdNotifyWatchdog)
 		}
 		select {

@@ -30,6 +30,8 @@ func TestSystemdHearsThatAMemberIsReadyBeforeThereIsAQuorum(t *testing.T) {
 	}
 	defer l.Close()
 	t.Setenv("NOTIFY_SOCKET", addr.Name)
+	t.Setenv("WATCHDOG_USEC", "3000000")
+	t.Setenv("WATCHDOG_PID", "")
 	h := &host{t: t, name: "a", dir: filepath.Join(dir, "a")}
 	t.Cleanup(h.stop)
 	ident, err := Init(InitOptions{Dir: h.dir, Name: "a", Cluster: "test", Site: "default", Advertise: "127.0.7.9:" + strconv.Itoa(freePort(t))})
@@ -88,23 +90,7 @@ func TestSystemdHearsThatAMemberIsReadyBeforeThereIsAQuorum(t *testing.T) {
 
 func TestTheWatchdogIsFedOnlyWhileEveryLoopRuns(t *testing.T) {
 	socketstest.Run(t, func(t *testing.T) {
-		socket := nstest.MemoryDir(t) + "/n"
-		fd, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_DGRAM|syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0)
-		must(t, err, syscall.Bind(fd, &syscall.SockaddrUnix{Name: socket}))
-		defer syscall.Close(fd)
-		t.Setenv("NOTIFY_SOCKET", socket)
-		t.Setenv("WATCHDOG_USEC", "300000")
-		t.Setenv("WATCHDOG_PID", "")
-		within := func(d time.Duration) (messages []string) {
-			time.Sleep(d)
-			for b := make([]byte, 256); ; {
-				n, err := syscall.Read(fd, b)
-				if err != nil {
-					return messages
-				}
-				messages = append(messages, string(b[:n]))
-			}
-		}
+		within := notifySocket(t, "300000")
 		var current atomic.Pointer[Member]
 		current.Store(idle(t).listed().admitted().m)
 		go NotifyOf(t.Context(), "", func() []*Member { return []*Member{current.Load()} })
@@ -117,4 +103,34 @@ func TestTheWatchdogIsFedOnlyWhileEveryLoopRuns(t *testing.T) {
 		Stopping(2 * time.Second)
 		expect(t, "at the end", within(0), "[EXTEND_TIMEOUT_USEC=2000000]")
 	})
+}
+
+func TestWithoutAWatchdogSystemdHearsOnlyOfChanges(t *testing.T) {
+	socketstest.Run(t, func(t *testing.T) {
+		within := notifySocket(t, "")
+		m := idle(t).listed().admitted().m
+		go Notify(t.Context(), "", m)
+		expect(t, "the messages", within(5*time.Second), "[STATUS=starting READY=1 STATUS=Participating in the cluster]")
+	})
+}
+
+// notifySocket receives in place of systemd. The function lets time pass, and returns the new messages.
+func notifySocket(t *testing.T, watchdogMicros string) func(time.Duration) []string {
+	socket := nstest.MemoryDir(t) + "/n"
+	fd, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_DGRAM|syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0)
+	must(t, err, syscall.Bind(fd, &syscall.SockaddrUnix{Name: socket}))
+	t.Cleanup(func() { syscall.Close(fd) })
+	t.Setenv("NOTIFY_SOCKET", socket)
+	t.Setenv("WATCHDOG_USEC", watchdogMicros)
+	t.Setenv("WATCHDOG_PID", "")
+	return func(d time.Duration) (messages []string) {
+		time.Sleep(d)
+		for b := make([]byte, 256); ; {
+			n, err := syscall.Read(fd, b)
+			if err != nil {
+				return messages
+			}
+			messages = append(messages, string(b[:n]))
+		}
+	}
 }
