@@ -177,7 +177,7 @@ type AlarmKind string
 const (
 	AlarmStalled   AlarmKind = "store-stalled"   // a write was late: no leadership, no votes, no log until it is over
 	AlarmRecovered AlarmKind = "store-recovered" // the stall is over, the group takes part again
-	AlarmHopeless  AlarmKind = "store-hopeless"  // stalled for StoreGiveUp: hand over what there is to hand over, then exit
+	AlarmHopeless  AlarmKind = "store-hopeless"  // stalled for StoreGiveUp; AlarmRecovered may still follow
 	AlarmDiskFull  AlarmKind = "store-disk-full" // the ballast was given up so that the log can go on
 	AlarmBallast   AlarmKind = "store-ballast"   // the ballast could not be made
 	AlarmSetBack   AlarmKind = "set-back"        // a member has forgotten entries that it held: it is cut off until it joins anew

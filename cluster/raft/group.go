@@ -234,7 +234,7 @@ func (g *Group) sitOut(ctx context.Context, late stall) error {
 			g.cfg.OnFatal(err)
 			return err
 		case <-giveUp.C:
-			alarm(AlarmHopeless, fmt.Sprintf("no write to %s has completed for %v; the daemon will hand over its services and stop", g.store.path, g.cfg.StoreGiveUp))
+			alarm(AlarmHopeless, fmt.Sprintf("writes to %s have been stalled for %v", g.store.path, g.cfg.StoreGiveUp))
 		case err := <-quick:
 			if err != nil { // the store has failed, fatalCh says so
 				continue

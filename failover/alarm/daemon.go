@@ -50,11 +50,12 @@ var (
 
 	StoreHopeless = declare(Kind{Code: "store-hopeless", Severity: Crit,
 		Text: "{what}",
-		Remedy: "check the disk that holds the state directory; the daemon is handing over its services and will " +
-			"then exit",
+		Remedy: "check the disk that holds the state directory. The daemon exits once healthy nodes can take all of its services. " +
+			"Until then, they keep running, but commands have no effect on this node",
 		Section: DaemonSection,
-		Meaning: "A write to the Raft log has been stalled for 10 s. The daemon hands over its services and exits.",
-		Action:  "Replace the disk."})
+		Meaning: "A write to the Raft log has been stalled for 10 s. The daemon hands over its services and exits, unless that would " +
+			"stop one of them, or the other members cannot commit without it.",
+		Action: "Check the disk that holds the state directory, and replace it if it is faulty."})
 
 	StoreDiskFull = declare(Kind{Code: "store-disk-full", Severity: Warn, Stays: true,
 		Text:    "{what}",

@@ -472,6 +472,7 @@ func (m *Member) onAlarm(a raft.Alarm) {
 		m.needs.locked(func() { m.needs.stalledSince = time.Now() })
 	case raft.AlarmRecovered:
 		m.needs.locked(func() { m.needs.stalledSince = time.Time{} })
+		m.diskHung.Store(false)
 	case raft.AlarmHopeless:
 		m.diskHung.Store(true)
 	}

@@ -21,9 +21,8 @@ import (
 )
 
 func TestAlarmsOfTheRaftStoreAlertsAndReplicasBeginAndEnd(t *testing.T) {
-	log, stops := slog.New(slog.DiscardHandler), 0
+	log := slog.New(slog.DiscardHandler)
 	n := &Node{log: log, dir: &member.Dir{Identity: member.Identity{Name: "a"}}, alerts: notify.New(notify.Config{Now: rt.Now, Log: log})}
-	n.stop = func() { stops++ }
 	wantAlarms := func(kinds ...*alarm.Kind) {
 		t.Helper()
 		got, want := map[string]bool{}, map[string]bool{}
@@ -42,8 +41,8 @@ func TestAlarmsOfTheRaftStoreAlertsAndReplicasBeginAndEnd(t *testing.T) {
 	wantAlarms(alarm.SetBack, alarm.StoreStalled)
 	n.onRaftAlarm(raft.Alarm{Kind: raft.AlarmReplaced, Member: "b"})
 	n.onRaftAlarm(raft.Alarm{Kind: raft.AlarmHopeless})
-	if wantAlarms(alarm.StoreStalled, alarm.StoreHopeless); stops != 1 {
-		t.Errorf("the daemon was stopped %d times, want once for the disk that never answers", stops)
+	if wantAlarms(alarm.StoreStalled, alarm.StoreHopeless); !n.logStall.get().Lasting {
+		t.Error("the stall does not count as lasting")
 	}
 	n.onRaftAlarm(raft.Alarm{Kind: raft.AlarmRecovered})
 	n.alertBroken("pager", errors.New("no modem"))

@@ -12,6 +12,7 @@ import (
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/notify"
 	"github.com/hanode/hanode/failover/plan"
+	"github.com/hanode/hanode/failover/remedy"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/incident"
 	"github.com/hanode/hanode/internal/daemon/admit"
@@ -99,11 +100,9 @@ func (n *Node) standing() []notify.Standing {
 
 func (n *Node) onRaftAlarm(a raft.Alarm) {
 	name := n.dir.Identity.Name
-	switch a.Kind {
-	case raft.AlarmStalled:
-		n.conscience.onDisk(true)
-	case raft.AlarmRecovered:
-		n.conscience.onDisk(false)
+	if stalled := a.Kind == raft.AlarmStalled; stalled || a.Kind == raft.AlarmRecovered {
+		n.logStall.update(func(s *remedy.LogStall) { *s = remedy.LogStall{Stalled: stalled} })
+		n.conscience.onDisk(stalled)
 	}
 	switch a.Kind {
 	case raft.AlarmSetBack:
@@ -115,7 +114,7 @@ func (n *Node) onRaftAlarm(a raft.Alarm) {
 		n.clear(alarm.StoreHopeless, name)
 	case raft.AlarmHopeless:
 		n.raise(alarm.StoreHopeless, name, a.Text)
-		n.stop() // in good order: the disk of the log does not answer any more
+		n.logStall.update(func(s *remedy.LogStall) { s.Lasting = true })
 	case raft.AlarmStalled:
 		n.raise(alarm.StoreStalled, name, a.Text)
 	case raft.AlarmDiskFull:

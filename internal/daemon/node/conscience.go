@@ -149,7 +149,7 @@ func better(standby membership.Health, presses bool) bool {
 // whether it has tried.
 func (n *Node) giveAway(ctx context.Context, no cluster.ServiceNo, epoch uint64, presses bool) bool {
 	s := n.byNo(no)
-	if s == nil || !s.IsActive() || uint64(s.Epoch()) != epoch {
+	if s == nil || !s.IsActive() || uint64(s.Epoch()) != epoch || !n.logStall.get().AllowsHandover() {
 		return false
 	}
 	type standby struct {

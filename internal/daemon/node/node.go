@@ -73,6 +73,7 @@ type Node struct {
 	roster
 	fencing
 
+	logStall   logStall
 	late       *rt.Histogram // of the loop's timer
 	metrics    *metrics
 	operator   *operate.Backend // answers people
@@ -285,7 +286,7 @@ func (n *Node) Run(ctx context.Context) error {
 		n.gate.Run, n.vips.Run, n.announcer, // addresses
 		n.reconcile, n.tendServices, n.lookAround, // services
 		n.serveOperator, n.serveMetrics, n.serveHealth, n.saveStatus, n.alerts.Run, n.keepAppointments, // people and programs
-		n.watchHealth, n.watchNeeds, n.keepVerifying, n.keepRechecking, n.examine, // this node itself
+		n.watchHealth, n.watchNeeds, n.keepVerifying, n.keepRechecking, n.examine, n.watchLogStall, // this node itself
 		n.keepJobs,                                                            // drills and backups
 		n.sites.Run, n.tickets.Run, n.copySpecs, n.watchSites, n.compareSites, // other sites
 		n.watchFencing, n.feedWatchdog, // power

@@ -242,6 +242,8 @@ var everydayMishaps = []mishap{
 		proof: victimExited, undo: "systemctl is-active hanode; test $(systemctl show -P NRestarts hanode) = 1"}},
 	{name: "all-daemons-restarted", on: allMembers, exception: quorumLost, host: restartDaemon},
 	{name: "standby-disk-full", on: theStandby, lasts: 8, host: fill("/var/lib")},
+	{name: "all-root-disks-stall", on: allHosts, lasts: 15, noRestart: true, outside: stallRootDisk},
+	{name: "pair-root-disk-stalls", layout: twoNodes, on: serving, lasts: 15, noRestart: true, outside: stallRootDisk},
 	{name: "standby-disk-stalls", on: theStandby, lasts: 10, outside: stallDataDisk},
 	{name: "witness-loses-power", on: theWitness, lasts: 7, noRestart: true, outside: cutPower},
 	{name: "standby-boots-late", on: allHosts, lasts: 10, exception: coldStart, outside: untilJournalsAreChecked(delayStandbyBoot)},
@@ -387,17 +389,24 @@ func powerOff(t *testing.T, r *twinRig, ms []*Machine, d time.Duration) {
 	}, (*Machine).Die)
 }
 
-// stallDataDisk blocks all writes. Its shell outlives an interrupted test, because a blocked writer cannot be killed.
 func stallDataDisk(t *testing.T, _ *twinRig, ms []*Machine, d time.Duration) {
-	const script = `test -e /mnt/witness; rm -f /var/lib/probe
-		fsfreeze -f /var/lib; trap 'fsfreeze -u /var/lib; wait' EXIT
-		touch /var/lib/probe & sleep $0; test ! -e /var/lib/probe`
-	require(t, concurrently(ms, func(m *Machine) error {
-		cmd := exec.Command("nsenter", "-t", fmt.Sprint(m.init), "-m", "sh", "-ec", script, fmt.Sprint(d.Seconds()))
-		cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("stall the disk of %s: %w\n%s", m.Name, err, out)
-		}
-		return nil
-	}))
+	require(t, concurrently(ms, func(m *Machine) error { return stallDisk(m, "disk", d) }))
+}
+
+func stallRootDisk(t *testing.T, _ *twinRig, ms []*Machine, d time.Duration) {
+	require(t, concurrently(ms, func(m *Machine) error { return stallDisk(m, "changes", d) }))
+}
+
+// stallDisk blocks all writes to the disk that is mounted under this name in the machine's directory.
+// Its shell outlives an interrupted test, because a blocked writer cannot be killed.
+func stallDisk(m *Machine, name string, d time.Duration) error {
+	const script = `cd "$1"; test $(stat -c %d .) != $(stat -c %d ..); rm -f probe
+		fsfreeze -f .; trap 'fsfreeze -u .; wait' EXIT
+		touch probe & sleep $0; test ! -e probe`
+	cmd := exec.Command("nsenter", "-t", fmt.Sprint(m.cmd.Process.Pid), "-m", "sh", "-ec", script, fmt.Sprint(d.Seconds()), m.dir+"/"+name)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("stall the disk of %s: %w\n%s", m.Name, err, out)
+	}
+	return nil
 }

@@ -197,7 +197,7 @@ var mayImport = map[string][]string{
 	"internal/daemon/arbiter":  {"cluster", "internal/base/boottime", "internal/base/pki", "internal/base/smallfile"},
 	"internal/daemon/data":     {"cluster", "failover/alarm", "failover/decide", "failover/service", "failover/supervise", "replication", "internal/api", "internal/base/boottime", "internal/base/cgroup", "internal/daemon/disks", "internal/daemon/member", "internal/base/mounts"},
 	"internal/daemon/dispatch": {"cluster", "failover/decide", "failover/service", "internal/daemon/data"},
-	"internal/daemon/node": {"cluster", "failover", "netid", "replication", "internal/api", "internal/base/cgroup", "internal/daemon/data",
+	"internal/daemon/node": {"failover/remedy", "cluster", "failover", "netid", "replication", "internal/api", "internal/base/cgroup", "internal/daemon/data",
 		"internal/daemon/dispatch", "internal/daemon/guard", "internal/daemon/member", "internal/daemon/operate", "internal/daemon/platform",
 		"internal/daemon/verify", "internal/base/rt", "internal/base/smallfile", "internal/daemon/site", "internal/daemon/tickets", "internal/daemon/arbiter",
 		"internal/daemon/inventory", "internal/daemon/jobs", "internal/daemon/local", "internal/daemon/membership", "internal/daemon/preflight",

@@ -1,0 +1,59 @@
+package bubble_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/internal/test/bubble"
+)
+
+// db runs on a, and may run on b. The disks recover one after the other, and that of a last.
+func TestAStalledLogStopsNoServiceThatCannotMove(t *testing.T) {
+	for _, c := range []struct{ members, stalled, dead string }{
+		{"abw", "wba", ""}, {"abw", "wa", ""}, {"abw", "ba", ""}, {"abw", "wb", ""}, {"abw", "a", "b"}, {"abw", "a", "w"},
+		{"ab", "a", ""}, {"ab", "ba", ""}, {"abcdw", "a", "b"},
+	} {
+		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
+			bubble.Run(t, func(w *bubble.World) {
+				all := w.Site("paris", strings.Split(c.members, "")...)
+				named := func(name rune) *bubble.Machine { return all[strings.IndexRune(c.members, name)] }
+				all[0].Apply(dbSpec("", ""))
+				awaitActive(w, "a")
+				time.Sleep(10 * time.Second)
+				for _, name := range c.dead {
+					w.Kill(named(name))
+				}
+				for _, name := range c.stalled {
+					named(name).DelayLog(time.Second)
+				}
+				time.Sleep(30 * time.Second)
+				for _, name := range c.stalled {
+					named(name).DelayLog(0)
+					time.Sleep(time.Second)
+				}
+				time.Sleep(15 * time.Second)
+				if on, starts := w.RunsOn("db"), len(w.Calls("start")); on != "a" || starts != 1 {
+					w.Fatalf("db runs on %q after %d starts, want it undisturbed on a", on, starts)
+				}
+				if hasAlarm(all[0], alarm.StoreHopeless, "") {
+					w.Error("the alarm outlasts the stall")
+				}
+			})
+		})
+	}
+}
+
+func TestANodeLeavesOnceOnlyItsOwnLogIsStalled(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b, witness := startDB(w, "", "")
+		a.DelayLog(time.Second)
+		witness.DelayLog(time.Second)
+		time.Sleep(20 * time.Second)
+		witness.DelayLog(0)
+		awaitActive(w, "b")
+		awaitAlarm(w, b, alarm.NodeSilent, "a ")
+	})
+}
