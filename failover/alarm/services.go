@@ -107,11 +107,11 @@ var (
 	NoGuard = declare(Kind{Code: "no-guard", Severity: Warn, Stays: true, Ends: WithService,
 		Text: "the guard cannot freeze or kill the processes of {object}, because cgroup v2 is not available on " +
 			"this node",
-		Remedy:  "mount cgroup2, or set Delegate=yes in hanode.service",
+		Remedy:  "mount cgroup2, or set Delegate=memory pids in hanode.service",
 		Section: ServiceSection,
 		Meaning: "The node has no cgroup v2, so the processes of the service are not killed at the lease deadline if " +
 			"the daemon hangs. The packet gate still works. A service with processes is not PROTECTED.",
-		Action: "Mount cgroup2, and set `Delegate=yes` in the unit."})
+		Action: "Mount cgroup2, and set `Delegate=memory pids` in the unit."})
 
 	FenceUnverified = declare(Kind{Code: "fence-unverified", Severity: Crit, Ends: WithService,
 		Text:    "{node} may be unable to fence {object}, so it could run on two nodes after a failover: {why}",

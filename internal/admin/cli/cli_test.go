@@ -77,7 +77,7 @@ func TestNobodyToAskIsWrongUsage(t *testing.T) {
 func TestTheUnitLetsApplicationsOutliveTheDaemon(t *testing.T) {
 	u := Unit{Name: "hanode", Description: "d", Runtime: "hanode", Node: true, Exec: []string{"/usr/bin/hanode", "run", "--data", "/my data/100%"}}
 	text := u.Text()
-	for _, want := range []string{"Delegate=yes\n", "KillMode=process\n", "OOMScoreAdjust=-1000\n", "TimeoutStopSec=150\n", `ExecStart=/usr/bin/hanode run --data "/my data/100%%"` + "\n"} {
+	for _, want := range []string{"Delegate=memory pids\n", "KillMode=process\n", "OOMScoreAdjust=-1000\n", "TimeoutStopSec=150\n", `ExecStart=/usr/bin/hanode run --data "/my data/100%%"` + "\n"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the unit lacks %q:\n%s", want, text)
 		}
@@ -113,7 +113,7 @@ func TestTheUnitOfAnEarlierVersionIsReplaced(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(path, []byte(strings.Replace(u.Text(), separateLimits, "", 1)), 0o600); err != nil {
+	if err := os.WriteFile(path, []byte(strings.Replace(u.Text(), separateLimits, "Delegate=yes\n", 1)), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	_, err = u.Install(root)

@@ -16,8 +16,11 @@ const (
 )
 
 // separateLimits lets the daemon set limits for each service. One service may use three quarters of TasksMax, which leaves
-// systemd's default of 15% for the rest. internal/base/cgroup/subgroup.go explains the other two settings.
-const separateLimits = "Environment=HANODE_SUBGROUP=1\nExecStopPost=-/usr/bin/hanode reset-cgroup\nTasksMax=60%\n"
+// systemd's default of 15% for the rest. internal/base/cgroup/subgroup.go explains the environment and ExecStopPost.
+//
+// Delegate=yes would enable the CPU controller for the whole machine. All services together would then get the share of one unit,
+// and systemd as much as all units. When memory runs out, that prolongs the thrashing before the OOM killer acts.
+const separateLimits = "Delegate=memory pids\nEnvironment=HANODE_SUBGROUP=1\nExecStopPost=-/usr/bin/hanode reset-cgroup\nTasksMax=60%\n"
 
 // Unit is a systemd unit of one of the daemons.
 type Unit struct {
@@ -52,7 +55,6 @@ func (u Unit) Text() string {
 	p("LimitNOFILE=65536")
 	if u.Node {
 		p("RestartPreventExitStatus=%d", api.ExitRefused) // the node was removed from its cluster
-		p("Delegate=yes")
 		b.WriteString(separateLimits)
 		p("KillMode=process")
 		p("TimeoutStopSec=150")
@@ -96,7 +98,7 @@ func (u Unit) Install(root string) (string, error) {
 		}
 	}
 	path := filepath.Join(root, unitDir, u.Name+".service")
-	earlier := strings.Replace(u.Text(), separateLimits, "", 1)
+	earlier := strings.Replace(u.Text(), separateLimits, "Delegate=yes\n", 1)
 	if old, err := os.ReadFile(path); err == nil && string(old) != u.Text() && string(old) != earlier {
 		return "", fmt.Errorf("%s already exists with different content: remove it, or omit --unit to keep it", path)
 	}

@@ -22,7 +22,7 @@ const (
 	ResetCommand = "reset-cgroup"
 
 	daemonGroup  = "daemon"
-	controlGroup = ".control" // where systemd runs ExecStopPost= of a unit with Delegate=yes
+	controlGroup = ".control" // where systemd runs ExecStopPost= of a unit with Delegate=
 )
 
 // EnterSubgroup moves this process out of its unit's cgroup, if the unit asks for that. It must precede the start of any child.
@@ -60,7 +60,7 @@ func enterSubgroup(own string) error {
 
 func reset(own string) error {
 	if filepath.Base(own) != controlGroup {
-		return fmt.Errorf("%s is an internal command for ExecStopPost= in a unit with Delegate=yes, but it runs in the cgroup %s", ResetCommand, own)
+		return fmt.Errorf("%s is an internal command for ExecStopPost= in a unit with Delegate=, but it runs in the cgroup %s", ResetCommand, own)
 	}
 	var dirs []string
 	_ = filepath.WalkDir(filepath.Dir(own), func(path string, d fs.DirEntry, err error) error {

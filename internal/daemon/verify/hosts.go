@@ -42,7 +42,7 @@ var hostChecks = []Check{
 		major, minor := series(s)
 		return warnIf(major < 5 || major == 5 && minor < 8, "Linux %d.%d supports hanode only if the distribution has backported features; see hanode node check", major, minor)
 	}},
-	{"host.cgroups", "The daemon can use cgroup v2", "mount cgroup2, and set Delegate=yes in the unit", Monitored, eachNode, func(s *Subject) Result {
+	{"host.cgroups", "The daemon can use cgroup v2", "mount cgroup2, and set Delegate=memory pids in the unit", Monitored, eachNode, func(s *Subject) Result {
 		why := need(s, s.Node.Host.NoCgroups)
 		return failIf(why != "", "processes cannot be fenced if the daemon hangs: %s", why)
 	}},
@@ -116,7 +116,7 @@ var hostChecks = []Check{
 	}},
 	{"host.unit-restart", "systemd restarts the daemon", fixUnit, Advisory, eachNode, unitSetting("Restart", "the node stays down after a crash", "always", "on-failure")},
 	{"host.unit-kill-mode", "systemd leaves the guard running when the daemon exits", fixUnit, Advisory, eachNode, unitSetting("KillMode", "systemd kills the guard together with the daemon", "process")},
-	{"host.unit-delegate", "systemd delegates a cgroup to the daemon", fixUnit, Advisory, eachNode, unitSetting("Delegate", "systemd may rearrange the cgroups of the services", "yes", "true", "on", "1")},
+	{"host.unit-delegate", "systemd delegates a cgroup to the daemon", fixUnit, Advisory, eachNode, unitSetting("Delegate", "systemd may rearrange the cgroups of the services", "memory pids", "yes", "true", "on", "1")},
 	{"host.automatic-reboot", "Unattended upgrades do not reboot two nodes at the same time", "give each node a different Unattended-Upgrade::Automatic-Reboot-Time", Advisory, eachNode, func(s *Subject) Result {
 		at, others := need(s, s.Node.Host.AutoReboot), s.twins(func(h *Host) Fact[string] { return h.AutoReboot })
 		return failIf(at != "" && len(others) > 0, "the node reboots automatically at the same time as %s (%s)", list(others), at).onlyWarnIf(at == "now")

@@ -206,7 +206,9 @@ var reportedMishaps = []mishap{
 				sysctl net.netfilter.nf_conntrack_max=64`,
 			proof: "says 'table full, dropping packet' dmesg",
 			undo:  "ownkernel; sysctl net.netfilter.nf_conntrack_max=65536"}},
-	{name: "out-of-memory", report: "https://github.com/patroni/patroni/issues/3027", layout: ownKernels, on: serving, host: scripts{
+	{name: "out-of-memory", report: "https://github.com/patroni/patroni/issues/3027", layout: ownKernels, on: serving, times: 3, host: scripts{
+		// The CPU controller prolongs the thrashing, but not beyond the margin in every run.
+		prepare: "ownkernel; ! grep -w cpu /sys/fs/cgroup/cgroup.subtree_control",
 		// The OOM killer first chooses the programs, and then the process that has taken the memory.
 		do: `ownkernel; dmesg -C
 			for pid in $(cat /run/{nginx,redis/*,mysqld/*,postgresql/*}.pid 2>/dev/null); do choom -n 1000 -p $pid || true; done

@@ -310,7 +310,17 @@ func (c *collection) ownUnit() (settings verify.Fact[map[string]string], enabled
 	if err == nil && !strings.Contains(name+all["ExecStart"], "hanode") || at < 0 {
 		err = errors.New("the daemon was not started by a systemd unit of its own")
 	}
+	if isControllerList(all["Delegate"]) {
+		all["Delegate"] = "yes" // the node that judges this may have a version that knows only booleans
+	}
 	return verify.Of(map[string]string{"Restart": all["Restart"], "KillMode": all["KillMode"], "Delegate": all["Delegate"]}, err), verify.Of(err == nil && c.enabled(name), err)
+}
+
+// isControllerList reports whether a value of Delegate= names cgroup controllers, which also turns delegation on.
+func isControllerList(value string) bool {
+	return slices.ContainsFunc(strings.Fields(value), func(name string) bool {
+		return slices.Contains([]string{"cpu", "cpuset", "io", "memory", "pids"}, name)
+	})
 }
 
 // groupMembers reads /etc/group. A group that does not exist has no members.

@@ -50,7 +50,7 @@ func TestAHostFactIsKnownOnlyIfItsFilesCanBeUnderstood(t *testing.T) {
 		{"FlushesRules=/etc/nftables.conf", nftables, "/etc/nftables.conf=flush ruleset"},
 		{"FlushesRules?larger than", nftables, "/etc/nftables.conf=huge"},
 		{"Operators=[ann bob]", "/etc/group=adm:x:4:eve\nhanode:x:9:ann,bob"},
-		{"Unit=map[Delegate:yes KillMode:mixed Restart:no] | UnitEnabled=false", cgroup, unit + "=Delegate=yes",
+		{"Unit=map[Delegate:yes KillMode:mixed Restart:no] | UnitEnabled=false", cgroup, unit + "=Delegate=pids cpu",
 			unit + ".d/a.conf=Restart=always\nKillMode=mixed", unit + ".d/local.conf=Delegate=no", dropIn + "=Restart=no"},
 		{"StateFS?no /proc/self/mountinfo | CAKeyMode=493", "/state/ca.key"},
 		{"StateFS?no mount contains", "/state/", "/proc/self/mountinfo"},
