@@ -50,11 +50,11 @@ var (
 
 	StoreHopeless = declare(Kind{Code: "store-hopeless", Severity: Crit,
 		Text: "{what}",
-		Remedy: "check the disk that holds the state directory. The daemon exits once healthy nodes can take all of its services. " +
-			"Until then, they keep running, but commands have no effect on this node",
+		Remedy: "check the disk that holds the state directory. The daemon hands over its services and exits " +
+			"as soon as the other members can continue without it",
 		Section: DaemonSection,
-		Meaning: "A write to the Raft log has been stalled for 10 s. The daemon hands over its services and exits, unless that would " +
-			"stop one of them, or the other members cannot commit without it.",
+		Meaning: "A write to the Raft log has been stalled for 10 s. The daemon hands over its services and exits, unless " +
+			"the other members cannot commit without it.",
 		Action: "Check the disk that holds the state directory, and replace it if it is faulty."})
 
 	StoreDiskFull = declare(Kind{Code: "store-disk-full", Severity: Warn, Stays: true,

@@ -72,8 +72,9 @@ type Core struct {
 
 	lastApplied uint64 // index of the last command
 
-	shutdown  shutdown
-	logFailed bool // see LogFailed
+	shutdown   shutdown
+	logFailed  bool // see LogFailed
+	logStalled bool // see LogStalled
 
 	proposals map[uint64]func(*Core, state.Outcome, error)
 	lastProp  uint64

@@ -300,8 +300,8 @@ func (c *Core) tendData(v *service) {
 	if out == 0 {
 		return
 	}
-	// Heartbeats can arrive although no command reaches the leader.
-	if _, _, _, quorum := c.Quorum(); !quorum || d.degrading && c.now >= d.retry.Add(c.renewEvery()) {
+	// Heartbeats can arrive although no command reaches the leader. A Degrade that this node cannot apply would only disqualify its successor.
+	if _, _, _, quorum := c.Quorum(); !quorum || c.logStalled || d.degrading && c.now >= d.retry.Add(c.renewEvery()) {
 		c.goAlone(v, l)
 		return
 	}

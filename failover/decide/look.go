@@ -105,16 +105,6 @@ func (c *Core) Older(n cluster.MemberNo) bool {
 // Leader is who leads, as far as Raft knows here.
 func (c *Core) Leader() cluster.MemberNo { return c.leader }
 
-// AnotherMemberLeads reports whether a reachable member names itself as the leader. Unlike Leader, it does not need this member's Raft log.
-func (c *Core) AnotherMemberLeads() bool {
-	for i := range c.peers {
-		if n, beat := cluster.MemberNo(i), c.peers[i].beat; n != c.self && beat != nil && beat.Leader == n && c.Alive(n) {
-			return true
-		}
-	}
-	return false
-}
-
 // Age is how long ago anybody heard a member; plan.Never: nobody has.
 func (c *Core) Age(n cluster.MemberNo) time.Duration { return c.age(n) }
 

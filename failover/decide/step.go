@@ -80,6 +80,8 @@ func (c *Core) Step(now cluster.Instant, wall int64, ev Event) []Action {
 		c.onDiskStalled(e)
 	case LogFailed:
 		c.logFailed = true
+	case LogStalled:
+		c.logStalled = e.Lasting
 	case ShuttingDown:
 		c.onShuttingDown(e)
 	case Draining:

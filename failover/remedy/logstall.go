@@ -18,7 +18,8 @@ type LogStall struct {
 // AllowsHandover reports whether the Grant for a service that this node releases can be expected to commit.
 func (s LogStall) AllowsHandover() bool { return !s.Stalled || s.OthersLedFor >= logRecoverySpread }
 
-// CallsForExit reports whether the daemon should exit. stranded means that it runs a service that no healthier node could take.
-func (s LogStall) CallsForExit(stranded bool) bool {
-	return s.Lasting && s.AllowsHandover() && !stranded
+// CallsForExit reports whether the daemon should exit. It must not act on an outdated log while the others make decisions. If nobody can
+// commit, its exit would only stop services, unless that lets the other site take over one that is already down.
+func (s LogStall) CallsForExit(blocksSiteFailover bool) bool {
+	return s.Lasting && (s.AllowsHandover() || blocksSiteFailover)
 }

@@ -7,14 +7,15 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/test/bubble"
 )
 
 // db runs on a, and may run on b. The disks recover one after the other, and that of a last.
-func TestAStalledLogStopsNoServiceThatCannotMove(t *testing.T) {
+func TestAStalledLogStopsNoServiceWhileNobodyCanCommit(t *testing.T) {
 	for _, c := range []struct{ members, stalled, dead string }{
 		{"abw", "wba", ""}, {"abw", "wa", ""}, {"abw", "ba", ""}, {"abw", "wb", ""}, {"abw", "a", "b"}, {"abw", "a", "w"},
-		{"ab", "a", ""}, {"ab", "ba", ""}, {"abcdw", "a", "b"},
+		{"ab", "a", ""}, {"ab", "ba", ""},
 	} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
 			bubble.Run(t, func(w *bubble.World) {
@@ -55,5 +56,35 @@ func TestANodeLeavesOnceOnlyItsOwnLogIsStalled(t *testing.T) {
 		witness.DelayLog(0)
 		awaitActive(w, "b")
 		awaitAlarm(w, b, alarm.NodeSilent, "a ")
+	})
+}
+
+func TestANodeWithAStalledLogDoesNotDropItsSuccessor(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b, witness := startDB(w, withVolume, "")
+		a.DelayLog(time.Second)
+		witness.DelayLog(time.Second)
+		time.Sleep(15 * time.Second)
+		w.Partition([]*bubble.Machine{a}, []*bubble.Machine{b})
+		time.Sleep(5 * time.Second)
+		witness.DelayLog(0)
+		awaitActive(w, "b")
+	})
+}
+
+func TestAStalledLogDoesNotKeepAFailedServiceAtItsSite(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a := startTwoSites(w, "c").on["a"]
+		_, token := w.Arbiter("arbiter")
+		bubble.Do(a, api.OpArbiterJoin, api.SiteRequest{Token: token})
+		time.Sleep(5 * time.Second)
+		a.Apply(twoSiteSpec(w, "site_failover = \"automatic\"\nmax_loss = \"1m\"", ""))
+		time.Sleep(30 * time.Second)
+		a.DelayLog(time.Second)
+		if time.Sleep(20 * time.Second); w.RunsOn("db") != "a" {
+			w.Fatal("the stall has stopped a healthy service")
+		}
+		a.Break("db")
+		awaitActive(w, "c")
 	})
 }

@@ -61,6 +61,7 @@ const (
 
 const (
 	quorumLost    = "Loss of quorum"
+	logStalled    = "A stalled state disk on one node"
 	daemonStalled = "A stalled daemon without a failover"
 	coldStart     = "Cold start"
 )
@@ -244,8 +245,10 @@ var everydayMishaps = []mishap{
 		proof: victimExited, undo: "systemctl is-active hanode; test $(systemctl show -P NRestarts hanode) = 1"}},
 	{name: "all-daemons-restarted", on: allMembers, exception: quorumLost, host: restartDaemon},
 	{name: "standby-disk-full", on: theStandby, lasts: 8, host: fill("/var/lib")},
-	{name: "all-root-disks-stall", on: allHosts, lasts: 15, noRestart: true, outside: stallRootDisk},
-	{name: "pair-root-disk-stalls", layout: twoNodes, on: serving, lasts: 15, noRestart: true, outside: stallRootDisk},
+	{name: "all-root-disks-stall", on: allHosts, lasts: 20, outside: stallRootDisk}, // nginx hangs on its access log, and is restarted
+	{name: "root-disk-stalls", on: serving, lasts: 20, exception: logStalled, outside: stallRootDisk},
+	{name: "pair-root-disks-stall", layout: twoNodes, on: allServers, lasts: 20, outside: stallRootDisk},
+	{name: "pair-root-disk-stalls", layout: twoNodes, on: serving, lasts: 20, exception: logStalled, outside: stallRootDisk},
 	{name: "standby-disk-stalls", on: theStandby, lasts: 10, outside: stallDataDisk},
 	{name: "witness-loses-power", on: theWitness, lasts: 7, noRestart: true, outside: cutPower},
 	{name: "standby-boots-late", on: allHosts, lasts: 10, exception: coldStart, outside: untilJournalsAreChecked(delayStandbyBoot)},
