@@ -169,6 +169,15 @@ func (s *specChange) whyIrreversible(st *api.Status) string {
 			return v.Name + " already serves clients with its new processes"
 		}
 	}
+	return s.whyOperatorMustRevert()
+}
+
+// IsRevertible reports whether undoing the change from old to next has no bearing on where data is kept, or for how long.
+func IsRevertible(old, next *cluster.Spec) bool {
+	return (&specChange{old: old, next: next}).whyOperatorMustRevert() == ""
+}
+
+func (s *specChange) whyOperatorMustRevert() string {
 	added := s.addedWithoutData()
 	for _, d := range spec.Diff(s.old, s.next) {
 		if !slices.Contains(revertible, d.Block()) && !(d.Block() == "nodes" && isStateless(s.old.Service(d.Service))) && !slices.Contains(added, d.Service) {

@@ -270,3 +270,46 @@ func TestASpecIsRevertedAtTheFirstFailover(t *testing.T) {
 		awaitProtected(w, b)
 	})
 }
+
+func TestASpecIsRevertedWhileANodeIsUnreachable(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b := startCheckedDB(w, pageCheck+withVolume)
+		typo := w.Spec(checkedDB(strings.Replace(pageCheck, `"page"]`, `"typo"]`, 1) + withVolume))
+		result := make(chan error, 1)
+		go func() {
+			_, err := bubble.Try(b, api.OpApply, api.ApplyRequest{Text: typo})
+			result <- err
+		}()
+		w.Until("the spec is in effect", func() bool { return b.State().Spec.N == 2 })
+		w.Kill(a)
+		wantFailure(w, <-result, "and was rolled back", "served again")
+	})
+}
+
+func TestOnlyARevertThatCannotAffectDataSkipsAnUnreachableNode(t *testing.T) {
+	for name, x := range map[string]struct {
+		first, third string
+		accepted     bool
+	}{
+		"previous check":  {pageCheck, pageCheck, true},
+		"new spec":        {pageCheck, pageCheck + thenStop, false},
+		"previous volume": {withVolume, withVolume, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Run(t, func(w *bubble.World) {
+				a, b := startCheckedDB(w, x.first)
+				a.Apply(checkedDB(""))
+				w.Kill(b)
+				time.Sleep(5 * time.Second)
+				out, err := bubble.Try(a, api.OpApply, api.ApplyRequest{Text: w.Spec(checkedDB(x.third))})
+				if (err == nil) != x.accepted {
+					w.Fatalf("got %v", err)
+				}
+				if err != nil {
+					out = &api.Outcome{Problems: api.AsError(err).Problems}
+				}
+				mentions(w, out.Problems, "cannot validate the spec on b")
+			})
+		})
+	}
+}

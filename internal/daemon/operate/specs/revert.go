@@ -8,8 +8,22 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/daemon/moves"
 )
+
+// isSafeRevert reports whether next restores the previous version of the spec without affecting data. The nodes have run
+// that version, so the revert does not depend on their answers.
+func isSafeRevert(st *state.State, next *cluster.Spec) bool {
+	for _, v := range st.Specs {
+		if v.N > 0 && v.N == st.Spec.N-1 {
+			previous, err := cluster.DecodeSpec(v.Compiled)
+			return err == nil && len(spec.Diff(previous, next)) == 0 && moves.IsRevertible(previous, st.Compiled())
+		}
+	}
+	return false
+}
 
 // resetFailoverLimits follows the change from old to next. If next restores an earlier version, it resets the limit of
 // the services that it changes and that have failed over since that version was replaced. It returns notes on those.

@@ -37,8 +37,14 @@ func (b *Handlers) validateEverywhere(ctx context.Context, next *cluster.Spec, c
 			err = stored.add(v)
 		}
 		if err != nil {
-			out = append(out, spec.Problem{Node: name, Where: "node", What: fmt.Sprintf("cannot validate the spec on %s: %v", name, err),
-				Remedy: "bring " + name + " back online and apply again, or remove it from nodes = [...]"})
+			problem := spec.Problem{Node: name, Where: "node", What: fmt.Sprintf("cannot validate the spec on %s: %v", name, err),
+				Remedy: "bring " + name + " back online and apply again, or remove it from nodes = [...]"}
+			if ctx.Err() == nil && b.Commits.NoQuorum() == nil && isSafeRevert(b.Cluster.Snapshot().State(), next) {
+				problem.Remedy = "this does not prevent a return to the previous spec. Run hanode verify when " + name + " is back"
+				warnings = append(warnings, problem)
+			} else {
+				out = append(out, problem)
+			}
 			continue
 		}
 		for _, o := range v.Problems {
