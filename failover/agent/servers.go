@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"net/textproto"
 	"os"
 	"os/user"
+	"slices"
 	"strings"
 	"time"
 
@@ -134,13 +136,38 @@ func queryPostgres(ctx context.Context, target string) (string, error) {
 	cfg.DialFunc = dialLocallyAs(cfg.User, cfg.DialFunc)
 	c, err := pgconn.ConnectConfig(ctx, cfg)
 	if err != nil {
-		return "", err
+		return "", connectError{err}
 	}
 	defer c.Close(ctx)
 	if _, err := c.Exec(ctx, "select 1").ReadAll(); err != nil {
 		return "", err
 	}
 	return "PostgreSQL " + c.ParameterStatus("server_version") + " is responding", nil
+}
+
+// connectError reduces an error of pgconn to its cause, because the status shows only the start of one line. The original
+// has a heading, and then a line for each attempt: for each address, with and without TLS.
+type connectError struct{ error }
+
+func (e connectError) Unwrap() error { return e.error }
+
+func (e connectError) Error() string {
+	if reply, ok := errors.AsType[*pgconn.PgError](e.error); ok {
+		return reply.Error()
+	}
+	attempts := []error{cmp.Or(errors.Unwrap(e.error), e.error)}
+	var joined interface{ Unwrap() []error }
+	if errors.As(e.error, &joined) {
+		attempts = joined.Unwrap()
+	}
+	var causes []string
+	for _, err := range slices.Backward(attempts) { // the final failure comes first
+		if op, ok := errors.AsType[*net.OpError](err); ok {
+			err = op
+		}
+		causes = append(causes, err.Error())
+	}
+	return strings.Join(slices.Compact(causes), "; ")
 }
 
 type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)

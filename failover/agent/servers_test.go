@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/miekg/dns"
 
 	"github.com/hanode/hanode/cluster"
@@ -120,5 +121,36 @@ func TestPostgresSucceedsIfTheServerAnswersAQuery(t *testing.T) {
 	verdictUnlessStrict(t, cluster.CheckSpec{Kind: "postgres", Target: target + " dbname=template1"}, "not run", "password authentication failed")
 	if os.Geteuid() != 0 {
 		t.Error("this process is not root any more")
+	}
+}
+
+func TestPostgresSaysWhyItCannotConnect(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	go func() {
+		for {
+			c, err := l.Accept()
+			if err != nil {
+				return
+			}
+			server := pgproto3.NewBackend(c, c)
+			first, _ := server.ReceiveStartupMessage()
+			if _, tls := first.(*pgproto3.SSLRequest); tls {
+				fmt.Fprint(c, "N")
+			} else {
+				server.Send(&pgproto3.ErrorResponse{Severity: "FATAL", Code: postgresTooManyConnections, Message: "sorry, too many clients already"})
+				server.Flush()
+			}
+			c.Close()
+		}
+	}()
+	target := fmt.Sprintf("host=127.0.0.1 port=%d user=postgres sslmode=prefer", l.Addr().(*net.TCPAddr).Port)
+	wantResult(t, once(t, "postgres", target, tier.Hang), true, "too many clients")
+	l.Close()
+	if r, want := once(t, "postgres", target, tier.Hang), fmt.Sprintf("dial tcp %s: connect: connection refused", l.Addr()); r.OK || r.Output != want {
+		t.Errorf("%+v, want a failure with only %q", r, want)
 	}
 }
