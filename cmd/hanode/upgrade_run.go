@@ -411,6 +411,9 @@ func unready(st *api.Status, skipVerify bool) ssh.Trouble {
 		standbyReady := s.StandbyState == "ready" || s.StandbyState == "in-sync"
 		why, reasons := s.State, s.ReasonsWithinSite()
 		harmless := func(r string) bool { // each move verifies its target
+			if r == api.ReasonHeld { // the limit only delays the move of a failed program, unless an older version enforces it
+				return s.Outlook == api.OutlookFailover
+			}
 			return r == api.ReasonDiskFull || r == api.ReasonVerifyPending || r == api.ReasonCheckNotRun || skipVerify && slices.Contains(api.StandbyDoubts, r)
 		}
 		if slices.ContainsFunc(reasons, harmless) {
@@ -435,6 +438,8 @@ func unready(st *api.Status, skipVerify bool) ssh.Trouble {
 		do := "hanode explain " + s.Name
 		if why == api.ReasonVerifyFailed {
 			do = "fix what hanode verify reports and run it again, or add --skip-verify"
+		} else if why == api.ReasonHeld {
+			why, do = "it has reached its failover limit", "hanode service clear "+s.Name
 		} else if len(s.Nodes) == 1 {
 			do = "add a second node to the service, or stop it during the upgrade: hanode service stop " + s.Name
 		}

@@ -76,3 +76,14 @@ func TestSkipVerifyLetsAnUpgradePassAFailedStartOrAPausedCheck(t *testing.T) {
 		}
 	}
 }
+
+func TestTheFailoverLimitStopsAnUpgradeOnlyIfItCanPreventAFailover(t *testing.T) {
+	const remedy = "hanode service clear db"
+	for outlook, want := range map[api.Outlook]string{api.OutlookFailover: "", api.OutlookHeld: remedy, api.OutlookUnknown: remedy} {
+		st := &api.Status{Cluster: api.Cluster{Quorum: true}, Services: api.List[api.Service]{
+			{Name: "db", State: api.StateActive, Protection: api.Degraded, ProtectionReasons: []string{api.ReasonHeld}, StandbyState: "in-sync", Outlook: outlook}}}
+		if got := unready(st, false); got.Do != want {
+			t.Errorf("outlook %s: %+v", outlook, got)
+		}
+	}
+}

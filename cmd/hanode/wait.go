@@ -31,7 +31,7 @@ resynchronization. The exit status is 5 if --timeout expires first.
 
   active             the service is running at this site
   locally-protected  it would survive the loss of its active node
-  in-sync            the same, even if a volume is full or the failover needs approval
+  in-sync            the same, ignoring full volumes, approvals and the failover limit
   remote-in-sync     a replica at the remote site is within max_lag and could take over
   protected          it is locally-protected and, if it has a remote site, remote-in-sync`,
 		Example:           "  hanode wait db --for in-sync --timeout 10m && hanode failback db --yes\n  hanode wait db --for remote-in-sync --timeout 12h",

@@ -193,7 +193,10 @@ func Problems(w io.Writer, ds []api.Diagnostic, o Options) {
 		if sev == "" {
 			sev = "error"
 		}
-		fmt.Fprintf(w, "%s: %s: %s\n", place, sev, clean(d.Text))
+		if place != "" {
+			place += ": "
+		}
+		fmt.Fprintf(w, "%s%s: %s\n", place, sev, clean(d.Text))
 		if d.Source != "" {
 			no := fmt.Sprintf("  %4d | ", d.Line)
 			fmt.Fprintf(w, "%s%s\n%*s%s\n", no, clean(d.Source), len(no), "| ", clean(d.Mark))

@@ -24,3 +24,12 @@ func TestAServiceWithAFullVolumeIsNotProtected(t *testing.T) {
 		t.Errorf("the headline is %q, level %s", h.Line(), h.Level)
 	}
 }
+
+func TestAServiceAtItsFailoverLimitCanBeInSync(t *testing.T) {
+	for standby, want := range map[string]bool{"in-sync": true, "down": false} {
+		db := &api.Service{State: api.StateActive, Protection: api.Degraded, ProtectionReasons: []string{api.ReasonHeld}, StandbyState: standby}
+		if reached(db, api.WaitInSync) != want || reached(db, api.WaitProtected) {
+			t.Errorf("standby %s: want in sync = %t, and not protected", standby, want)
+		}
+	}
+}

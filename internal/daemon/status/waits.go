@@ -224,10 +224,11 @@ func reached(v *api.Service, goal string) bool {
 	return active && (v.ProtectionWithinSite() == api.Protected || goal == api.WaitInSync && hasInSyncStandby(v))
 }
 
-// hasInSyncStandby reports whether a service would be protected within its site if it had three voters and free space, passed its checks and needed no approval.
+// hasInSyncStandby reports whether a service would be protected within its site if it had three voters and free space, passed its checks,
+// needed no approval and were below its failover limit.
 func hasInSyncStandby(v *api.Service) bool {
 	reasons := v.ReasonsWithinSite()
-	unrelated := append([]string{api.ReasonDiskFull, api.ReasonApprovalNeeded, api.ReasonCheckFailed, api.ReasonCheckNotRun, api.ReasonOneVote}, api.StandbyDoubts...)
+	unrelated := append([]string{api.ReasonDiskFull, api.ReasonApprovalNeeded, api.ReasonCheckFailed, api.ReasonCheckNotRun, api.ReasonOneVote, api.ReasonHeld}, api.StandbyDoubts...)
 	if v.Outlook == api.OutlookFailover {
 		unrelated = append(unrelated, api.ReasonNoSpareVote) // only the active node has none
 	}
