@@ -26,6 +26,7 @@ type lost struct {
 	alive     bool // the active serves
 	unwell    bool // and says that the service is not well
 	held      bool
+	automatic bool   // its failover does not depend on an operator
 	vacant    bool   // no node holds it, so there is no failover to approve
 	stale     string // the node that would be promoted, if its data may be outdated
 	handsOver bool   // the active node has failed, and hands the service over to that node after an approval
@@ -56,6 +57,7 @@ func (b *Handlers) lost(service string) (lost, error) {
 		if to := view.StaleSuccessor(look.Facts); to != nil {
 			out.stale, out.handsOver = to.Name, true
 		}
+		out.automatic = !view.NeedsApproval(look.Facts) && !look.Facts.Approved && !look.Facts.Paused && out.stale == ""
 	}
 	return out, nil
 }
@@ -82,6 +84,12 @@ func (b *Handlers) Approve(ctx context.Context, r api.ApproveRequest, p api.Prog
 	case l.alive && !l.unwell:
 		return nil, api.Refusal(verb+" of "+r.Service+" refused", fmt.Sprintf("no failover is waiting for approval, because %s is active on %s", r.Service, l.holder), "").
 			Offer("to move it now,", api.OpSwitchover.Command(api.MoveRequest{Service: r.Service}))
+	case l.alive && l.automatic && r.Yes:
+		why := fmt.Sprintf("no failover is waiting for approval, because %s has automatic failover. It is unhealthy on %s", r.Service, l.holder)
+		if st, err := b.Reporter.Status(ctx, api.StatusQuery{}); err == nil && st.Service(r.Service) != nil { // only its active node knows the cause
+			why = strings.TrimSuffix(why+": "+st.Service(r.Service).Note, ": ")
+		}
+		return nil, api.Refusal(verb+" of "+r.Service+" refused", why, "hanode explain "+r.Service)
 	}
 	return b.Mover.ConfirmMoves(ctx, moves.KindFailover, api.MoveRequest{Order: r.Order, Service: r.Service}, p, func() ([]*api.Outcome, error) {
 		return single(b.word(ctx, r.Order, r.Service, r.Yes, l, p))

@@ -44,6 +44,16 @@ func TestApprove(t *testing.T) {
 	try("approved", yes, `log.Decision.Sentence=alice approved the failover of db from b | step~is approved | To=a`,
 		bLost, takeover)
 	try("unhealthy node", yes, `log.Approval.Yes | To=a`, onB, Unhealthy("db", "b"), takeover)
+	automatic := All(db(), onB, Unhealthy("db", "b"))
+	try("automatic failover", yes, `refused~no failover is waiting for approval*unhealthy on b`, automatic)
+	try("declining an automatic failover", say(Alice, false), `log.Decision.Kind=decline`, automatic)
+	try("declined earlier", yes, `log.Approval.Yes`, automatic, takeover,
+		EditService("db", func(s *state.Service) { s.Approval = &state.Approval{Epoch: s.Lock.Epoch, Who: "bob"} }))
+	try("stale standby", yes, `log.Approval.Yes`, db(`process "hot" {`, `start = ["/bin/true"]`, `standby = "hot"`, `promote = ["/bin/true"]`, `}`),
+		onB, Unhealthy("db", "b"), takeover, Report("db", "a", func(r *decide.Report) { r.Ready = false }),
+		After(time.Second, Report("db", "a", func(r *decide.Report) { r.Ready = true })))
+	try("paused", yes, `log.Approval.Yes`, automatic, takeover,
+		EditService("db", func(s *state.Service) { s.PausedUntil = time.Now().Add(time.Hour).UnixMilli() }))
 	try("declined", say(Alice, false), `log.Decision.Kind=decline | !log.Approval.Yes | Text~waits for b | !call=status`, bLost)
 	try("no takeover follows", yes, `timeout | error.Decision | log.Approval`, bLost)
 	try("commit", yes, `no-quorum~injected`, bLost, FailCommit(1))
