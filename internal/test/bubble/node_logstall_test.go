@@ -88,3 +88,17 @@ func TestAStalledLogDoesNotKeepAFailedServiceAtItsSite(t *testing.T) {
 		awaitActive(w, "c")
 	})
 }
+
+func TestADeadStandbyIsDroppedAfterAStalledLogHasRecovered(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b, witness := startDB(w, withVolume, "")
+		for _, delay := range []time.Duration{time.Second, 0} {
+			a.DelayLog(delay)
+			witness.DelayLog(delay)
+			time.Sleep(15 * time.Second)
+		}
+		w.Kill(b)
+		w.Until("a continues alone", func() bool { return a.State().ServiceByName("db").Lock.InSync.Len() == 1 })
+		w.Must(a.WriteFile("$DIR/db/file", "written alone"))
+	})
+}
