@@ -148,14 +148,6 @@ func (s *Runner) markFailed(why, then string) {
 	s.noteFailure(why, then)
 }
 
-// isHung reports whether the service has been given up because of its checks, and one of them gets no response.
-func (s *Runner) isHung() bool {
-	s.mu.Lock()
-	givenUp := s.health.byCheck
-	s.mu.Unlock()
-	return givenUp && s.checkHangs()
-}
-
 // checkHangs reports whether a check has failed because it gets no response.
 func (s *Runner) checkHangs() bool {
 	s.mu.Lock()

@@ -2,7 +2,9 @@ package service
 
 import (
 	"context"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/agent"
@@ -23,7 +25,7 @@ func (p *stopRecorder) StopHung(context.Context) error {
 
 func (p *stopRecorder) Start(context.Context, string, cluster.Epoch) error { return context.Canceled }
 
-func TestOnlyAFailoverOfAHungOrFullServiceShortensTheStop(t *testing.T) {
+func TestOnlyAHungOrFullServiceHasAShortStop(t *testing.T) {
 	for _, c := range []struct {
 		name                             string
 		noResponse, givenUp, toEnd, full bool
@@ -31,10 +33,10 @@ func TestOnlyAFailoverOfAHungOrFullServiceShortensTheStop(t *testing.T) {
 	}{
 		{name: "failover without a response", noResponse: true, givenUp: true, want: true},
 		{name: "failover after an error response", givenUp: true},
-		{name: "switchover while restarts remain", noResponse: true},
+		{name: "switchover while it is starting", noResponse: true},
 		{name: "move from a full disk", full: true, want: true},
 		{name: "stop on a full disk", full: true, toEnd: true},
-		{name: "stop by an operator", noResponse: true, givenUp: true, toEnd: true},
+		{name: "stop by an operator", noResponse: true, givenUp: true, toEnd: true, want: true},
 	} {
 		procs := new(stopRecorder)
 		s := bare(t, procs, func(decide.Event) {})
@@ -71,6 +73,45 @@ func TestAHungServiceIsRestartedPromptlyWithAnAlarm(t *testing.T) {
 		s.checks = map[string]agent.Status{"page": {Name: "page", State: agent.StateFailed, Hung: hung}}
 		if s.restartProcesses(t.Context(), orderRestart{why: "check page"}); procs.hung != hung || alarmed != hung {
 			t.Errorf("hung: %v, stopped as hung: %v, alarm before the stop: %v", hung, procs.hung, alarmed)
+		}
+	}
+}
+
+func TestEveryStopWaitsForTheVerdictOfACheckWithoutAResponse(t *testing.T) {
+	for name, stop := range map[string]func(*rig){
+		"switchover": func(r *rig) { r.postOrder(orderPrepare{epoch: 1}) },
+		"stop":       func(r *rig) { r.postOrder(orderPrepare{epoch: 1, stop: true}) },
+		"shutdown":   func(r *rig) { r.postOrder(orderPrepare{epoch: 1, stop: true, sync: true}) },
+		"restart":    func(r *rig) { r.postOrder(orderRestart{ordered: true}) },
+		"recreation": func(r *rig) { r.postOrder(orderRest{make(chan struct{})}) },
+	} {
+		for _, c := range []struct {
+			before, after agent.State
+			healthy, want string
+		}{
+			{agent.StateFailing, agent.StateFailed, "all", "stop-hung"},
+			{agent.StateFailing, agent.StateFailed, "any", "stop"},
+			{agent.StateFailing, agent.StateOK, "all", "stop"},
+			{agent.StateFailing, agent.StateFailing, "all", "stop"},
+			{agent.StateOK, agent.StateFailed, "all", "stop"}, // it does not respond because it is stopping
+		} {
+			withRig(t, "", func(r *rig) {
+				r.useChecks(portCheck, cluster.CheckSpec{Name: "page", Kind: "http"}).Healthy = c.healthy
+				report := func(s agent.State) {
+					r.onCheck(agent.Status{Name: "page", State: s, LastOK: 1, Hung: s != agent.StateOK})
+				}
+				r.promote()
+				r.trace()
+				r.result("port", agent.StateOK)
+				report(c.before)
+				stop(r)
+				time.Sleep(2 * time.Second)
+				report(c.after)
+				time.Sleep(3 * time.Second)
+				if got := r.trace(); !strings.HasPrefix(got+" ", c.want+" ") || strings.Count(got, "stop") != 1 {
+					r.t.Errorf("%s, %v: the calls are %q", name, c, got)
+				}
+			})
 		}
 	}
 }

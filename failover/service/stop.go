@@ -13,11 +13,13 @@ import (
 	"github.com/hanode/hanode/internal/base/page"
 )
 
-// stopProcesses stops the processes in good order; one that hangs is killed after its stop_timeout (failover/supervise). Until they are started again, checks that fail say nothing.
+// stopProcesses stops the processes gracefully, unless they are known to hang. Until they are started again, checks that fail say nothing.
 func (s *Runner) stopProcesses(ctx context.Context) error { return s.stopUsing(ctx, s.procs.Stop) }
 
 func (s *Runner) stopUsing(ctx context.Context, stop func(context.Context) error) error {
 	if !s.halted.Swap(true) {
+		s.awaitVerdict(ctx)
+		stop = s.unlessHung(stop)
 		s.runHooks(ctx, "before-stop", nil)
 	}
 	return stop(ctx)
@@ -36,7 +38,7 @@ func (s *Runner) makeReadyToMove(ctx context.Context, o orderPrepare) error {
 	if !s.Spec().Hot() || o.stop {
 		stop := s.procs.Stop
 		// A database cannot finish its shutdown on a full disk, and would wait for space while it serves nobody.
-		if !o.stop && (s.isHung() || s.Needs.noRoom(s.w.Now()) != "") {
+		if !o.stop && s.Needs.noRoom(s.w.Now()) != "" {
 			stop = s.procs.StopHung
 		}
 		if err := s.stopUsing(ctx, stop); err != nil {
@@ -144,14 +146,18 @@ func (s *Runner) restUnderLease(ctx context.Context) {
 
 // stopByOrder stops the processes by order of an operator.
 func (s *Runner) stopByOrder(ctx context.Context) {
+	stop := s.procs.Stop
 	if s.RunsEverywhere() {
+		s.halted.Store(true)
+		s.awaitVerdict(ctx)
+		stop = s.unlessHung(stop)
 		s.haltEverywhere()
 	}
 	if s.allRunning() && len(s.procs.Processes()) > 0 {
 		s.runHooks(ctx, "before-stop", nil)
 		defer s.runHooks(ctx, "after-stop", nil)
 	}
-	if err := s.procs.Stop(ctx); err != nil {
+	if err := stop(ctx); err != nil {
 		s.w.Log.Warn("cannot stop the processes", "service", s.Name, "err", err)
 	}
 }
@@ -264,10 +270,11 @@ func (s *Runner) becomeStandby() {
 func (s *Runner) stopForGood() {
 	ctx, cancel := context.WithTimeout(context.Background(), s.StopTime())
 	defer cancel()
+	stop := s.unlessHung(s.procs.Stop) // the checks have ended, so there is no verdict to wait for
 	if s.RunsEverywhere() {
 		s.runHooks(ctx, "before-stop", nil)
 	}
-	if err := s.procs.Stop(ctx); err != nil {
+	if err := stop(ctx); err != nil {
 		s.w.Log.Warn("cannot stop the processes", "service", s.Name, "err", err)
 	}
 	if s.RunsEverywhere() {
