@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// StepKind classifies a step of a decision's timeline. Except for StepOther, the values are those of the API.
+// StepKind classifies a step of a decision's timeline. Except for StepOther and StepMissingPage, the values are those of the API.
 //
 // A step that an older release wrote, or that passed through its snapshot, has no kind.
 type StepKind string
@@ -22,6 +22,8 @@ const (
 	StepNotified    StepKind = "told"    // processes or clients were notified
 	StepReady       StepKind = "ready"   // the service is ready
 	StepOther       StepKind = "other"
+
+	StepMissingPage StepKind = "missing-page" // see State.NodesWithoutPage
 )
 
 // Cause classifies why a service was granted to a node.
@@ -51,14 +53,6 @@ const valueCacheLost = "cache_lost"
 // NoteCacheLost records that every in-sync replica had been rebooted or remounted before a grant. It follows NoteGrant.
 // Members of feature level 5 read it.
 func (d *Decision) NoteCacheLost() { d.Values[valueCacheLost] = "true" }
-
-const valueMissingPage = "missing_page"
-
-// NoteMissingPage records that the previous active node lacked a page or name that its checks ask for. It follows NoteGrant.
-func (d *Decision) NoteMissingPage() { d.Values[valueMissingPage] = "true" }
-
-// MissingPage reports whether NoteMissingPage was called.
-func (d *Decision) MissingPage() bool { return d.Values[valueMissingPage] != "" }
 
 // Cause returns the cause of a grant. It is empty for other decisions, and for those of older releases.
 func (d *Decision) Cause() Cause { return Cause(d.Values[valueCause]) }

@@ -70,8 +70,8 @@ func OnFailure(sv *cluster.ServiceSpec, k *cluster.CheckSpec) cluster.OnFailure 
 }
 
 // WithoutPage returns what follows for a server that works, but does not have what its checks ask for. A restart cannot bring that back,
-// but another node may have it. shared means that the previous node gave the service up for the same reason, and that it has not been
-// ready here since. Further moves would then only interrupt the clients that are still served.
+// but another node may have it. shared means that another node has had the same result since the service was last ready
+// (state.NodesWithoutPage). Further moves would then only interrupt the clients that are still served.
 func WithoutPage(shared bool) (then string) {
 	if shared {
 		return "ignore"

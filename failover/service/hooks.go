@@ -21,7 +21,7 @@ import (
 type Move struct {
 	Kind, From, To, Decision, Sentence string
 
-	MissingPage bool // From did not have a page that the checks ask for, and the service has not been ready since
+	WithoutPage []string // see state.NodesWithoutPage
 }
 
 func (m *Move) failover() bool { return m != nil && (m.Kind == "failover" || m.Kind == "force") }

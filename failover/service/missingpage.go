@@ -2,8 +2,10 @@ package service
 
 import (
 	"context"
+	"strings"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/agent"
 	"github.com/hanode/hanode/failover/remedy"
 	"github.com/hanode/hanode/failover/supervise"
@@ -28,16 +30,21 @@ func (s *Runner) failWithoutPage(why string) {
 	shared := false
 	if !served {
 		move := s.w.MoveOf(context.Background(), s.No, cluster.Epoch(s.grant.Load())) // it has its own timeout
-		if shared = move != nil && move.MissingPage; shared {
-			why += ". " + move.From + " had the same result, so the service was neither restarted nor moved"
+		if shared = move != nil && len(move.WithoutPage) > 0; shared {
+			why += ". " + strings.Join(move.WithoutPage, " and ") + " had the same result, so the service was neither restarted nor moved"
 		}
 	}
 	s.mu.Lock()
 	outdated := s.hasServed != served || s.life.Load() != life
 	s.mu.Unlock()
-	if !outdated {
-		s.recordFailure(supervise.Active, why, remedy.WithoutPage(shared), true)
+	if outdated {
+		return
 	}
+	if shared { // no Release will carry this result
+		s.AddStepOf(state.StepMissingPage, "the checked page or name is missing here too", "")
+		s.RecordSteps()
+	}
+	s.recordFailure(supervise.Active, why, remedy.WithoutPage(shared), true)
 }
 
 // needsNoRetry reports whether a restart of a service that was given up would be useless, because it has recovered or only lacks a page.

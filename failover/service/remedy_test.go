@@ -191,8 +191,8 @@ func TestAMissingPageCausesOneFailoverAndNoRestart(t *testing.T) {
 		served bool
 		want   string
 	}{
-		{Move{Kind: "failover", MissingPage: true}, false, "failed ignore"},
-		{Move{Kind: "failover", MissingPage: true}, true, "failed failover"},
+		{Move{Kind: "failover", WithoutPage: []string{"b"}}, false, "failed ignore"},
+		{Move{Kind: "failover", WithoutPage: []string{"b"}}, true, "failed failover"},
 		{Move{Kind: "failover"}, false, "failed failover"},
 	} {
 		withRig(t, "", func(r *rig) {

@@ -148,7 +148,7 @@ func (n *Node) moved(ctx context.Context, no cluster.ServiceNo, e cluster.Epoch)
 			return nil
 		}
 		return &service.Move{Kind: d.Kind, From: d.From, To: d.To, Decision: api.DecisionID(d.ID), Sentence: d.Sentence,
-			MissingPage: d.MissingPage() && d.ReadyMs == 0}
+			WithoutPage: c.State().NodesWithoutPage(s)}
 	}
 	var out *service.Move
 	n.news.Wait(ctx, func() bool {

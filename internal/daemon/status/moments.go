@@ -13,7 +13,7 @@ func momentKind(s state.Step) string {
 	switch s.Kind {
 	case "":
 		return api.LegacyMomentKind(s.What)
-	case state.StepOther:
+	case state.StepOther, state.StepMissingPage:
 		return ""
 	}
 	return string(s.Kind)

@@ -36,7 +36,7 @@ func pageCases() (cases []pageCase) {
 		cases = append(cases, c)
 		for _, c.fault = range append(strings.Split(c.members, ""), "network") {
 			for _, c.step = range []string{afterRelease, afterStart, afterVerdict} {
-				if os.Getenv("HANODE_MODEL") == "deep" || c.members == "abw" && c.missing == "ab" && c.step == afterRelease {
+				if os.Getenv("HANODE_MODEL") == "deep" || c.members == "abw" && (c.fault == "b" || c.missing == "ab" && c.step == afterRelease) {
 					cases = append(cases, c)
 				}
 			}
@@ -81,10 +81,13 @@ func (c pageCase) play(w *bubble.World) {
 	w.Until("a stops db", func() bool { return w.RunsOn("db") != "a" })
 	most := 1
 	if c.fault != "" {
-		if most = 3; c.step != afterRelease { // the fault may cost a start, and erase the record of the first failover
+		if most = 3; c.step != afterRelease { // the fault may cost a start before the next node has a result
 			w.Until("db starts again", func() bool { return starts() > 0 })
 		}
 		if c.step == afterVerdict {
+			if strings.Contains(c.missing, w.RunsOn("db")) { // two nodes have had the same result
+				most = 2
+			}
 			time.Sleep(15 * time.Second)
 		}
 		c.inject(w, all)
@@ -100,7 +103,9 @@ func (c pageCase) play(w *bubble.World) {
 	time.Sleep(75 * time.Second)
 	missingOn.Store("")
 	time.Sleep(20 * time.Second)
-	if db := all[0].Service("db"); db.Protection != api.Protected && (c.fault == "" || db.Protection != api.Degraded) { // by the failover limit
+	db := all[0].Service("db")
+	held := c.fault != "" && db.Protection == api.Degraded && slices.Contains(db.ProtectionReasons, api.ReasonHeld)
+	if db.Protection != api.Protected && !held {
 		w.Errorf("the page is back, but db has not recovered: %+v", db)
 	}
 	if starts() != settled || w.RunsOn("db") != on {
@@ -158,7 +163,6 @@ func TestTheOperatorLearnsWhyAServiceStaysWithoutItsPage(t *testing.T) {
 		missingOn.Store("ab")
 		awaitAlarm(w, all[1], alarm.Down, "not ready on b yet (check page: 404 Not Found)")
 		awaitAlarm(w, all[1], alarm.Down, "a had the same result, so the service was neither restarted nor moved")
-		mentions(w, all[1].Status().Alarms, "if a does not have the problem, run hanode switchover db")
 		awaitEvent(w, all[1], "db is unhealthy on b")
 	})
 }
