@@ -54,3 +54,10 @@ func (s *Runner) needsNoRetry() bool {
 	defer s.mu.Unlock()
 	return running && (s.isUp() || s.health.missingPage)
 }
+
+// LacksPage reports whether the service is active here, and has failed only because of a missing page or name.
+func (s *Runner) LacksPage() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.active.Load() && s.health.missingPage
+}

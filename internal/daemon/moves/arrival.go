@@ -94,12 +94,12 @@ func (m *Mover) awaitTimeline(ctx context.Context, done func() bool) {
 	m.env.Await(ctx, done)
 }
 
-// endedOtherwise explains why a service is not running on the target of a finished move.
+// endedOtherwise explains why a service is not ready on the target of a finished move.
 func endedOtherwise(service, to string, now *api.Service, last *state.Decision) error {
 	if to == "" {
 		return withoutActiveNode(service, now, last)
 	}
-	e := &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s is not running on %s", service, to),
+	e := &api.Error{Code: api.CodeFailed, What: fmt.Sprintf("%s is not ready on %s", service, to),
 		Why: now.Note, Do: "hanode explain " + service}
 	if now.Active != "" && now.Active != to {
 		e.What = fmt.Sprintf("%s failed to start on %s and is now on %s", service, to, now.Active)

@@ -25,7 +25,7 @@ func TestASwitchoverReportsWhereTheServiceIsWhicheverCallFails(t *testing.T) {
 		"quick start":   {startTime, api.StateActive, "b", "db is active on b, epoch 2$"},
 		"slow start":    {10 * time.Second, api.StateActive, "b", "db is active on b, epoch 2$"},
 		"endless start": {time.Hour, api.StateActive, "b", "error: the failover is in effect, but was not confirmed"},
-		"failed start":  {startTime, api.StateFailed, "b", "error: db is not running on b"},
+		"failed start":  {startTime, api.StateFailed, "b", "error: db is not ready on b"},
 		"moved back":    {startTime, api.StateActive, "a", "error: db failed to start on b and is now on a"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/notify"
+	"github.com/hanode/hanode/failover/plan"
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/incident"
@@ -47,11 +48,12 @@ func (n *Node) watchServices(ctx context.Context, st *api.Status) {
 			look.raise(alarm.Unreachable, sv.Name, self, cut)
 		}
 		failed := n.downFor(sv, self, incident.AwaitsItsTurn(st, sv)) >= downLasts
-		if (failed || incident.Overdue(sv) && sv.Active == self) && cut == "" {
-			n.callDown(ctx, sv, incident.ClientsOf(st, sv), look)
-		}
-		if sv.Active == self && cut == "" && incident.ClientsOf(st, sv) == api.ClientsDown { // another attempt to start does not end an outage
-			look.keep(alarm.Down, sv.Name)
+		switch clients := incident.ClientsOf(st, sv); {
+		case cut != "":
+		case failed || incident.Overdue(sv) && sv.Active == self:
+			n.callDown(ctx, sv, clients, look)
+		case clients == api.ClientsDown:
+			n.keepDown(sv, look)
 		}
 		if s == nil || s.RunsEverywhere() {
 			continue
@@ -92,9 +94,44 @@ func (n *Node) callDown(ctx context.Context, sv *api.Service, clients api.Client
 	if !incident.Overdue(sv) && sv.Outlook != api.OutlookFailsEverywhere { // the log has its moves
 		n.recordDown(ctx, sv)
 	}
-	text, remedy := downAlarm(sv, clients, n.lookAtService(sv.Name))
+	known := n.lookAtService(sv.Name)
+	text, remedy := downAlarm(sv, clients, known)
+	if s := n.byName(sv.Name); s != nil && s.LacksPage() && sv.Remedy == nil && known.Awaits == "" && known.Unfenced == "" {
+		remedy = n.missingPageRemedy(sv, known.Facts)
+	}
 	n.incidents.With(func(t *incident.Tracker) { remedy = t.RevertRemedy(sv.Name) + remedy })
 	look.raise(alarm.Down, sv.Name, text, remedy)
+}
+
+// keepDown keeps an active alarm, because neither a move nor another attempt to start ends an outage.
+// If another node is active now, the earlier cause and remedy no longer apply.
+func (n *Node) keepDown(sv *api.Service, look look) {
+	look.keep(alarm.Down, sv.Name)
+	isDown := func(a notify.Standing) bool { return a.Code == alarm.Down.Code && a.Object == sv.Name }
+	if sv.Active != "" && sv.Active != n.dir.Identity.Name && slices.ContainsFunc(n.standing(), isDown) {
+		look.raise(alarm.Down, sv.Name, sv.Name+" is still down. It is not ready on "+sv.Active, "hanode explain "+sv.Name)
+	}
+}
+
+// missingPageRemedy suggests a switchover only to a node that is ready and may have the page.
+func (n *Node) missingPageRemedy(sv *api.Service, facts *plan.Service) string {
+	c := n.m.Snapshot()
+	remedy := fmt.Sprintf("restore the missing page or name on %s, and %s recovers without a restart", sv.Active, sv.Name)
+	s := c.State().ServiceByName(sv.Name)
+	if s == nil || facts == nil {
+		return remedy
+	}
+	tried := append(c.State().NodesWithoutPage(s), sv.Active)
+	for _, name := range sv.Nodes {
+		m := c.State().MemberByName(name)
+		if m == nil || m.Drained || !c.Alive(m.No) || slices.Contains(tried, name) {
+			continue
+		}
+		if facts.Reports[m.No].Ready && !facts.Avoids.Has(m.No) && (!s.Lock.Data || s.Lock.InSync.Has(m.No)) {
+			return fmt.Sprintf("%s; if %s has it, run %s", remedy, name, api.OpSwitchover.Command(api.MoveRequest{Service: sv.Name, To: name}))
+		}
+	}
+	return remedy
 }
 
 // toldAgain is how often the log is told at most that a service is down.
@@ -221,7 +258,7 @@ func downText(sv *api.Service, clients api.Clients, awaits string) (text, remedy
 	if processesRun(sv) {
 		text = fmt.Sprintf("%s is down%s. It is running on %s, but is unhealthy: %s", sv.Name, waits, sv.Active, why)
 		repair = fmt.Sprintf("find the cause with hanode check list %[1]s and hanode service logs %[1]s; if it does not recover once that is fixed, run hanode service restart %[1]s", sv.Name)
-		if sv.Standby != "" && awaits == "" {
+		if (sv.StandbyState == "ready" || sv.StandbyState == "in-sync") && awaits == "" {
 			repair += fmt.Sprintf("; if %s does not have the problem, run hanode switchover %s", sv.Standby, sv.Name)
 		}
 	}

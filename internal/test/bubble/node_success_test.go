@@ -128,7 +128,7 @@ func TestNoOperationSucceedsIfItsProgramExitsJustAfterTheStart(t *testing.T) {
 				time.Sleep(700 * time.Millisecond)
 				a.Break("db")
 				b.Break("db")
-				wantFailure(w, <-result, "db is not running", "exit status 1")
+				wantFailure(w, <-result, "db is not ", "exit status 1")
 			})
 		})
 	}
