@@ -442,6 +442,7 @@ func (c *Core) desired(d *state.Desired) {
 	v := c.find(s.No)
 	switch d.Want {
 	case "clear":
+		c.do(ResetRestarts{Service: v.no})
 		c.beginCleared(v, "an operator cleared the failure")
 		v.report.Unhealthy, v.data.suspectIn = false, 0
 	case "run", "stop":

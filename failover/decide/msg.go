@@ -268,6 +268,11 @@ type Restart struct {
 	Ordered bool // by an operator: what was said of it before is over
 }
 
+// ResetRestarts makes the node forget the restarts that count toward the limit of on_failure. It restarts nothing.
+type ResetRestarts struct{ Service cluster.ServiceNo }
+
+func (ResetRestarts) action() {}
+
 // Standby orders the node to run what a standby runs, or to stop it, because an operator has started or stopped the service.
 type Standby struct {
 	Service cluster.ServiceNo

@@ -26,3 +26,13 @@ func TestANewActiveDoesNotRepeatAnEarlierRestart(t *testing.T) {
 		t.Error("a restart that is requested in this tenure is not carried out")
 	}
 }
+
+func TestClearResetsTheCountersOfAHealthyServiceWithoutARestart(t *testing.T) {
+	k := newBench(t, a)
+	k.grant(0, a)
+	k.ack(w, 1)
+	acts := k.apply(&state.Command{Desired: &state.Desired{Service: "web", Want: "clear"}})
+	if find[ResetRestarts](acts) == nil || find[Restart](acts) != nil {
+		t.Errorf("the actions are %#v", acts)
+	}
+}

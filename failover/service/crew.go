@@ -19,6 +19,7 @@ type Supervisor interface {
 	Kill(context.Context) error
 	Freeze(context.Context) error
 	Thaw() error
+	ResetRestarts(context.Context)
 	Processes() []supervise.ProcessState
 }
 
@@ -93,3 +94,4 @@ func (c *crew) Kill(ctx context.Context) error                    { return c.pre
 func (c *crew) Freeze(ctx context.Context) error                  { return c.present().Freeze(ctx) }
 func (c *crew) Thaw() error                                       { return c.present().Thaw() }
 func (c *crew) Processes() []supervise.ProcessState               { return c.present().Processes() }
+func (c *crew) ResetRestarts(ctx context.Context)                 { c.present().ResetRestarts(ctx) }

@@ -42,6 +42,7 @@ type (
 	}
 	orderStandby      struct{}
 	orderRetryStandby struct{}
+	orderResetCounts  struct{}
 	orderKill         struct{}
 	orderReady        struct{ epoch cluster.Epoch } // the service has become ready: what waits for that
 )
@@ -128,6 +129,9 @@ func (s *Runner) carryOut(ctx context.Context, o any) {
 			s.forgetRestarts()
 		}
 		s.restartProcesses(ctx, o)
+	case orderResetCounts:
+		s.forgetRestarts()
+		s.procs.ResetRestarts(ctx)
 	case orderStandby:
 		s.startStandby(ctx)
 	case orderRetryStandby:

@@ -228,3 +228,18 @@ func TestAServiceThatHasRecoveredIsNotRetried(t *testing.T) {
 		r.want("")
 	})
 }
+
+func TestAResetAllowsFurtherRestartsAfterFailedChecks(t *testing.T) {
+	withRig(t, "", func(r *rig) {
+		r.useChecks(portCheck)
+		r.promote()
+		r.trace()
+		for range 3 {
+			r.result("port", agent.StateOK)
+			r.OrderResetRestarts()
+			r.want("reset-restarts")
+			r.result("port", agent.StateFailed)
+			r.want("stop start-active")
+		}
+	})
+}

@@ -344,6 +344,7 @@ func (p rigProcesses) Stop(ctx context.Context) error              { return p.ch
 func (p rigProcesses) StopHung(ctx context.Context) error          { return p.change(ctx, "stop-hung", false) }
 func (p rigProcesses) Kill(ctx context.Context) error              { return p.change(ctx, "kill", false) }
 func (p rigProcesses) Freeze(ctx context.Context) error            { return p.r.slowCall(ctx, "freeze") }
+func (p rigProcesses) ResetRestarts(context.Context)               { p.r.call("reset-restarts") }
 func (p rigProcesses) Thaw() error                                 { return p.r.call("thaw") }
 
 func (p rigProcesses) Processes() []supervise.ProcessState {

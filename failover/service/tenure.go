@@ -157,6 +157,9 @@ func (s *Runner) OrderRestart(a decide.Restart) {
 	s.orderOnLoop(orderRestart{why: a.Why, ordered: a.Ordered, retry: !a.Ordered})
 }
 
+// OrderResetRestarts resets the restart counters of the checks and of the processes.
+func (s *Runner) OrderResetRestarts() { s.orderOnLoop(orderResetCounts{}) }
+
 // OrderStandby has started what runs on a standby, too.
 func (s *Runner) OrderStandby() { s.orderOnLoop(orderStandby{}) }
 

@@ -189,3 +189,19 @@ func idle(t *testing.T, spec cluster.ProcessSpec) *Supervisor {
 	must(t, err)
 	return s
 }
+
+func TestAResetAllowsFurtherRestarts(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, s *simulation, u *fakeUnit) {
+		s.serve()
+		for range 2 {
+			u.exited <- unit.End{}
+			s.expect("restarting", Exited, Restarting)
+			u.started <- nil
+			s.ResetRestarts(t.Context())
+			s.expect("running", Started, Ready)
+		}
+		if n := s.Processes()[0].Restarts; n != 0 {
+			t.Errorf("%d restarts are still shown", n)
+		}
+	})
+}

@@ -318,6 +318,16 @@ func (s *Supervisor) Thaw() error {
 	return nil
 }
 
+// ResetRestarts forgets the restarts that count toward the limit of on_failure. It starts and stops nothing.
+func (s *Supervisor) ResetRestarts(ctx context.Context) {
+	for _, p := range s.procs {
+		_ = s.ask(ctx, p, func() { // a supervisor that has stopped has nothing to reset
+			p.restarts.reset()
+			p.show(func(v *ProcessState) { v.Restarts = 0 })
+		})
+	}
+}
+
 // Processes returns the state of all processes, in file order.
 func (s *Supervisor) Processes() []ProcessState {
 	out := make([]ProcessState, 0, len(s.procs))

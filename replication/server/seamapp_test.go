@@ -106,6 +106,7 @@ func (p *seamPrograms) Run(ctx context.Context) error                     { <-ct
 func (p *seamPrograms) Kill(ctx context.Context) error                    { return p.Stop(ctx) }
 func (p *seamPrograms) Freeze(ctx context.Context) error                  { return p.Stop(ctx) }
 func (p *seamPrograms) Demote(ctx context.Context, _ cluster.Epoch) error { return p.Stop(ctx) }
+func (p *seamPrograms) ResetRestarts(context.Context)                     {}
 func (p *seamPrograms) Thaw() error                                       { return nil }
 func (p *seamPrograms) Hear(r service.Report)                             { p.runner.Hear(r) }
 func (p *seamPrograms) NoteFull(why string)                               { p.runner.NoteFull(why) }

@@ -66,6 +66,10 @@ func Do(n Node, a decide.Action) {
 		if r := n.Service(a.Service).Runner; r != nil {
 			r.OrderRestart(a)
 		}
+	case decide.ResetRestarts:
+		if r := n.Service(a.Service).Runner; r != nil {
+			r.OrderResetRestarts()
+		}
 	case decide.Standby:
 		if r := n.Service(a.Service).Runner; r != nil && a.Barred {
 			r.OrderKill()

@@ -23,6 +23,7 @@ type processes struct {
 func (processes) Run(ctx context.Context) error       { <-ctx.Done(); return nil }
 func (p processes) Stop(context.Context) error        { p.did <- "stop"; return nil }
 func (p processes) Kill(context.Context) error        { p.did <- "kill"; return nil }
+func (p processes) ResetRestarts(context.Context)     { p.did <- "reset" }
 func (processes) Thaw() error                         { return nil }
 func (processes) Processes() []supervise.ProcessState { return nil }
 
@@ -59,6 +60,7 @@ func TestEachActionReachesTheRunner(t *testing.T) {
 			{decide.Extend{Epoch: 2, Deadline: 90, First: true}, "active", 2, 90},
 			{decide.Lower{Epoch: 2, Deadline: 50}, "", 2, 50},
 			{decide.Bumped{Epoch: 3}, "", 3, 50},
+			{decide.ResetRestarts{}, "reset", 3, 50},
 			{decide.Restart{Ordered: true}, "stop active", 3, 50},
 			{decide.Prepare{Epoch: 3, Stop: true}, "stop", 3, 50},
 			{decide.Restore{Epoch: 3}, "active", 3, 50},

@@ -148,6 +148,7 @@ func (fakeProcesses) Demote(context.Context, cluster.Epoch) error { return nil }
 func (fakeProcesses) StopHung(context.Context) error              { return nil }
 func (fakeProcesses) Kill(context.Context) error                  { return nil }
 func (fakeProcesses) Freeze(context.Context) error                { return nil }
+func (fakeProcesses) ResetRestarts(context.Context)               {}
 func (fakeProcesses) Thaw() error                                 { return nil }
 func (p fakeProcesses) Processes() []supervise.ProcessState       { return p.processes }
 

@@ -222,7 +222,8 @@ func (s *supervisor) Freeze(context.Context) error {
 	})
 }
 
-func (s *supervisor) Thaw() error { return nil }
+func (s *supervisor) ResetRestarts(context.Context) {}
+func (s *supervisor) Thaw() error                   { return nil }
 
 // Demote stops a process that has a promote command, as the real supervisor does.
 func (s *supervisor) Demote(ctx context.Context, _ cluster.Epoch) error {
