@@ -128,7 +128,11 @@ func TestNoOperationSucceedsIfItsProgramExitsJustAfterTheStart(t *testing.T) {
 				time.Sleep(700 * time.Millisecond)
 				a.Break("db")
 				b.Break("db")
-				wantFailure(w, <-result, "db is not ", "exit status 1")
+				want := "db is not running"
+				if kind == "failover" {
+					want = "db is not ready on b"
+				}
+				wantFailure(w, <-result, want, "exit status 1")
 			})
 		})
 	}
