@@ -247,7 +247,7 @@ func (t *Tracker) observeCauses(s *api.Status) {
 		}
 		if isUnreachable(m) && m.Version != "" { // without a version, it has never started
 			if r := see(memberCause(m), m.Name, now.Add(-max(0, m.HeardMs.D())), m.HeardMs < 0); r != nil {
-				r.ShutDown, r.otherVersion = m.ShutDown, runsOtherVersion(s, m)
+				r.ShutDown, r.otherVersion = m.ShutDown, r.otherVersion || runsOtherVersion(s, m) // the log may have its new version before its first heartbeat
 			}
 		}
 	}
