@@ -36,6 +36,9 @@ type Move struct {
 
 // Moved takes a move. A planned one matters only if it ends an outage.
 func (t *Tracker) Moved(m Move, now time.Time) {
+	if m.Epoch > 0 {
+		t.catchUp(m.Service, m.Epoch-1)
+	}
 	k := t.service(m.Service)
 	if k.handover = nil; m.Shutdown {
 		k.handover = &m
@@ -80,15 +83,13 @@ func (t *Tracker) Moved(m Move, now time.Time) {
 	if o.Returned = m.Reason == Planned && !m.Forced && from != "" && !o.Sites; o.Returned {
 		m.Sentence = "it was moved from site " + from + " to " + m.To
 	}
+	o.caughtUp = max(o.caughtUp, o.Epoch) // a site failover has no epoch
 	o.To, o.Epoch, o.Clients, o.Zero = m.To, m.Epoch, api.ClientsDown, m.Zero
 	if o.Sites = o.Sites || m.Reason == SiteLost; r.Blackout && o.From == "" {
 		o.From = m.From
 	}
 	delete(t.readiness, o.Decision)
-	if r.Cause != api.CauseSite || m.Reason != Planned || m.Forced { // the start after a site failover knows nothing of the loss
-		o.Decision, o.Note = m.Decision, clip(m.Sentence)
-		o.addLoss(m)
-	}
+	o.takeResult(r, m)
 	if t.readiness[m.Decision] = o; m.Forced {
 		r.note(now, period(clip(m.Sentence)))
 	} else if few && (m.Reason == RolledBack || m.Reason == Planned && m.Requested) {

@@ -105,6 +105,8 @@ type outage struct {
 
 	movedAt     time.Time // of its last move
 	restartedAt time.Time // of its last restart in place
+	caughtUp    uint64    // the log has been searched for missed moves up to this epoch
+	restored    bool      // it was open when the daemon started, and the log has not been searched yet
 }
 
 func (o *outage) isOpen() bool { return o != nil && o.Until.IsZero() }

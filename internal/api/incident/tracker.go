@@ -33,7 +33,8 @@ const (
 
 // Tracker records the incidents that one node observes. It is not safe for concurrent use.
 type Tracker struct {
-	History History // optional; without it, outages are estimated from the statuses
+	History   History   // optional; without it, outages are estimated from the statuses
+	PastMoves PastMoves // optional
 
 	self    string
 	records []*record // in the sequence in which they were opened
@@ -86,7 +87,7 @@ func NewTracker(self string, saved []byte) (*Tracker, error) {
 			}
 			r.byService[o.Name] = o
 			if o.isOpen() {
-				o.Unknown, o.Recorded = true, 0
+				o.Unknown, o.Recorded, o.restored = true, 0, true
 			}
 		}
 	}
@@ -330,6 +331,9 @@ func (t *Tracker) observeServices(s *api.Status) {
 		k.partners = v.Nodes
 		if v.Remote != nil {
 			k.partners = append(slices.Clone(v.Nodes), v.Remote.Site, v.Site)
+		}
+		if s.Cluster.Quorum && v.State != api.StateAway {
+			t.catchUp(v.Name, v.Epoch)
 		}
 		o := k.latest.outageOf(v.Name)
 		fine := clients == api.ClientsServed || clients == api.ClientsNone

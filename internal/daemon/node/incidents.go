@@ -17,8 +17,23 @@ import (
 
 func (n *Node) openIncidents() *status.Incidents {
 	n.loadSentAlerts()
-	return status.OpenIncidents(status.IncidentsConfig{Dir: n.dir.Path, Self: n.dir.Identity.Name, Log: n.log, Alarms: n.standing, Clear: n.end,
+	in := status.OpenIncidents(status.IncidentsConfig{Dir: n.dir.Path, Self: n.dir.Identity.Name, Log: n.log, Alarms: n.standing, Clear: n.end,
 		State: func() *state.State { return n.m.Snapshot().State() }, History: func() incident.History { return n.operator.History }})
+	in.With(func(t *incident.Tracker) { t.PastMoves = n.pastMoves })
+	return in
+}
+
+// pastMoves implements incident.PastMoves.
+func (n *Node) pastMoves(service string, since time.Time) (moves []incident.PastMove, complete bool) {
+	st := n.m.Snapshot().State()
+	for i := range st.Decisions {
+		if d := &st.Decisions[i]; d.Service == service && d.At >= since.UnixMilli() && (d.EpochTo > d.EpochFrom || reasonOf(d) == incident.SiteLost) {
+			m := moveOf(st, d, state.Outcome{Decision: d.ID, Epoch: d.EpochTo})
+			m.Forced = d.Kind == "force"
+			moves = append(moves, incident.PastMove{Move: m, At: time.UnixMilli(d.At), Ready: d.ReadyMs > 0})
+		}
+	}
+	return moves, len(st.Decisions) == 0 || st.Decisions[0].ID == 1 || st.Decisions[0].At < since.UnixMilli()
 }
 
 // eventRestartedInPlace tells the other nodes of a restart that may have lost data.
@@ -76,17 +91,23 @@ func (n *Node) noteServiceDecision(cmd *state.Command, d *state.Decision, o stat
 		if len(d.Steps) > 0 { // the last step was taken when the command was proposed
 			zero = zero.Add(-time.Duration(d.Steps[len(d.Steps)-1].Us) * time.Microsecond)
 		}
-		m := incident.Move{Service: d.Service, From: d.From, To: d.To, Reason: reasonOf(d), Decision: api.DecisionID(o.Decision), Zero: zero, Forced: cmd.Force != nil, Sentence: status.SentenceOf(d), Lost: d.Lost}
-		if spec := n.m.StateNow().Compiled(); spec != nil {
-			m.Lost = claim.RecordedLoss(d.Lost, spec.Service(d.Service))
-		}
-		m.Shutdown = d.OrderedBy == "policy" && d.Reason == shutdownReason(d.From) && d.From != d.To
-		m.Requested, m.Reverts = d.OrderedBy != "policy" && d.OrderedBy != "", api.RevertedMove(d.Kind, d.Reason)
-		if m.Reason != incident.SiteLost {
-			m.Epoch = uint64(o.Epoch)
-		}
+		m := moveOf(n.m.StateNow(), d, o)
+		m.Zero, m.Forced = zero, cmd.Force != nil
 		n.incidents.Moved(m)
 	}
+}
+
+func moveOf(st *state.State, d *state.Decision, o state.Outcome) incident.Move {
+	m := incident.Move{Service: d.Service, From: d.From, To: d.To, Reason: reasonOf(d), Decision: api.DecisionID(o.Decision), Sentence: status.SentenceOf(d), Lost: d.Lost}
+	if spec := st.Compiled(); spec != nil {
+		m.Lost = claim.RecordedLoss(d.Lost, spec.Service(d.Service))
+	}
+	m.Shutdown = d.OrderedBy == "policy" && d.Reason == shutdownReason(d.From) && d.From != d.To
+	m.Requested, m.Reverts = d.OrderedBy != "policy" && d.OrderedBy != "", api.RevertedMove(d.Kind, d.Reason)
+	if m.Reason != incident.SiteLost {
+		m.Epoch = uint64(o.Epoch)
+	}
+	return m
 }
 
 func reasonOf(d *state.Decision) incident.Reason {

@@ -131,3 +131,33 @@ func TestAlarmIsSentAfterItsReviewAndRepeatedUntilItIsAcknowledged(t *testing.T)
 		r.equal("alerts after the acknowledgment", r.took("exec page"), 0)
 	})
 }
+
+func TestIncidentTakesAMissedForceFromTheLog(t *testing.T) {
+	for _, x := range []struct {
+		movesAgain bool
+		later      int // decisions, which displace the force from the log
+		want       string
+	}{{false, 0, "writes that only b has"}, {true, 0, "writes that only b has; later, "}, {true, 300, "missed; later, "}} {
+		withMember(t, func(r *rig, n *Node) {
+			r.grant(77, state.Decision{Kind: "failover", Service: "db", Lost: "no acknowledged writes"})
+			r.commit(state.Command{Decision: &state.Decision{Kind: "force", Service: "db", From: "b", To: "a", EpochFrom: 2, EpochTo: 3,
+				Lost: "writes that only b has", Sentence: "db was forced to a"}})
+			for range x.later {
+				r.commit(state.Command{Decision: &state.Decision{Kind: "in-sync", Service: "web"}})
+			}
+			n.incidents.With(func(tr *incident.Tracker) {
+				now := time.Now()
+				if x.movesAgain {
+					tr.Moved(incident.Move{Service: "db", From: "a", To: "a", Epoch: 4, Zero: now, Lost: "writes that were not fsynced"}, now)
+				} else {
+					tr.Observe(&api.Status{At: api.At(now), Cluster: api.Cluster{Quorum: true, Votes: api.Votes{Total: 1}},
+						Services: []api.Service{{Name: "db", State: api.StateActive, Epoch: 3}}}, nil)
+				}
+				in := tr.List(api.IncidentQuery{Full: true}, now)[0]
+				if r.contains(in.Lost, x.want); x.later == 0 {
+					r.contains(in.Timeline, "db was forced to a.")
+				}
+			})
+		})
+	}
+}
