@@ -38,8 +38,9 @@ type record struct {
 
 	// As of the latest status.
 	specVersion  uint64
-	otherVersion bool // the member does not run this node's version, so it may not announce a shutdown
-	replaceable  bool // member replace would be accepted for Object
+	otherVersion bool            // the member does not run this node's version, so it may not announce a shutdown
+	replaceable  bool            // member replace would be accepted for Object
+	exists       map[string]bool // the services of the cluster; nil: unknown
 }
 
 type lifetime struct {
@@ -219,6 +220,11 @@ func (r *record) names(match func(*outage) bool) (out []string) {
 		}
 	}
 	return out
+}
+
+// remaining is like names, but omits the services that have been removed.
+func (r *record) remaining(match func(*outage) bool) []string {
+	return slices.DeleteFunc(r.names(match), func(name string) bool { return r.exists != nil && !r.exists[name] })
 }
 
 // object is the Object that the API shows.
@@ -522,7 +528,10 @@ func (r *record) actions() (out []string) {
 	persists := r.Cleared.IsZero()
 	switch {
 	case r.Cause == api.CauseService && len(r.Services) > 0:
-		out = append(addOnce(out, instruction(strings.TrimSuffix(r.revertRemedy(), "; "))), explainService(r.Services[0].Name))
+		out = addOnce(out, instruction(strings.TrimSuffix(r.revertRemedy(), "; ")))
+		if names := append(r.names((*outage).isOpen), r.remaining(nil)...); len(names) > 0 {
+			out = append(out, explainService(names[0]))
+		}
 	case r.Cause == api.CauseService:
 	case r.Blackout:
 		out = append(out, "Look for the cause in the system logs of the nodes.")
@@ -549,7 +558,7 @@ func (r *record) actions() (out []string) {
 	default:
 		out = append(out, "Look for the cause in the system log of "+r.Object+".")
 	}
-	if names := r.names(func(o *outage) bool { return o.InPlace }); len(names) > 0 {
+	if names := r.remaining(func(o *outage) bool { return o.InPlace }); len(names) > 0 {
 		out = append(out, "Check the data of "+list(names, "and")+". If a program does not save every write, set on_failure { restarts = 0 } so that it fails over instead.")
 	}
 	var codes []string
@@ -558,7 +567,7 @@ func (r *record) actions() (out []string) {
 			codes, out = append(codes, a.Code), addOnce(out, instruction(strings.TrimPrefix(a.Remedy, r.revertRemedy())))
 		}
 	}
-	if moved := r.names(func(o *outage) bool { return o.To != "" && o.To != o.From && !o.Sites }); len(moved) > 0 && !r.active() && !r.Removed && r.Cause != api.CauseSite && r.Reverted == "" {
+	if moved := r.remaining(func(o *outage) bool { return o.To != "" && o.To != o.From && !o.Sites }); len(moved) > 0 && !r.active() && !r.Removed && r.Cause != api.CauseSite && r.Reverted == "" {
 		out = append(out, "To move "+services(moved)+" back, run hanode failback "+agree(moved, moved[0], "--all")+".")
 	}
 	return out

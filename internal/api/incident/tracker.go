@@ -378,6 +378,9 @@ func (t *Tracker) observeServices(s *api.Status) {
 			t.attribute(s, v, k, clients)
 		}
 	}
+	for _, r := range t.records {
+		r.exists = exists
+	}
 	for name, k := range t.services {
 		if exists[name] {
 			continue
