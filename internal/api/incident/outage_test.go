@@ -51,3 +51,16 @@ func TestAnOutageEndsWhenTheServiceBecameReadyAndStayedSo(t *testing.T) {
 	contains(t, in.Summary, "s1 was down for about 10 s")
 	equal(t, in.Timeline[1].Text, in.Timeline[1].At.Sub(in.Began.Time), 10*time.Second)
 }
+
+func TestAFailureSoonAfterALostQuorumIsAnotherIncident(t *testing.T) {
+	w := newWorld(t, "a", 1)
+	w.lose("b", "w")
+	w.pass(8 * time.Second)
+	w.regain("b", "w")
+	w.move(w.status.Service("s1"), Planned, "a", time.Second)
+	w.pass(4 * time.Second)
+	w.move(w.status.Service("s1"), ServiceFailed, "b", time.Second)
+	w.pass(2 * time.Second)
+	equal(t, "incidents", len(w.all()), 2)
+	equal(t, "title", w.all()[0].Title, "s1 failed on a.")
+}

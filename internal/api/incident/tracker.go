@@ -463,7 +463,8 @@ func (t *Tracker) serviceIncident(service, node string, at, now time.Time) *reco
 		if node != "" && node != o.lastFailedOn() {
 			limit = stableAfter
 		}
-		if since := at.Sub(o.Until); since < blip || since < limit && last.Cause == api.CauseService {
+		resumed := cmp.Or(o.To, o.From) == o.From && at.Sub(o.Until) >= statusLag // it worked where it had run before, so the old cause was over
+		if since := at.Sub(o.Until); since < blip && !resumed || since < limit && last.Cause == api.CauseService {
 			return last
 		}
 	}
