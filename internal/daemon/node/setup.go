@@ -163,7 +163,9 @@ func Restore(_ context.Context, o api.RestoreOptions, _ api.Progress) (*api.Rest
 	out.Warnings = append(out.Warnings, disks.UnlockMissing(old.Compiled())...)
 	out.InitResult, out.From, out.SpecVersion, out.BackupAt = *first, from.From, from.Spec.N, api.Stamp(from.LogTime)
 	for _, s := range from.Services {
-		out.Stopped = append(out.Stopped, s.Name)
+		if old.Compiled().Service(s.Name) != nil { // a backup also has the epochs of removed services
+			out.Stopped = append(out.Stopped, s.Name)
+		}
 	}
 	return out, nil
 }

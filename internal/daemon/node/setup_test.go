@@ -110,3 +110,18 @@ func TestWhatIsTypedWrongIsNotRefusedForSafety(t *testing.T) {
 	_, err = Join(t.Context(), api.JoinOptions{DataDir: dir, Name: "x", Advertise: "127.0.9.1", Token: "hn1-damaged"}, nil)
 	wantRefusal(t, err, api.CodeUsage, "token is incomplete or corrupt")
 }
+
+func TestSetupRestoreOmitsRemovedServices(t *testing.T) {
+	withMember(t, func(r *rig, n *Node) {
+		r.start(n.reconcile)
+		r.serveDB("")
+		r.applySpec(strings.Replace(dbWith(""), "db", "web", 1), "db")
+		dir := nstest.MemoryDir(r)
+		var backup bytes.Buffer
+		r.must(api.OpBackup.Call(n.ctx, n.operator, &backup))
+		r.write(dir+"/backup", backup.String())
+		result, err := Restore(n.ctx, api.RestoreOptions{File: dir + "/backup", InitOptions: api.InitOptions{DataDir: dir + "/new", Name: "a", Advertise: "127.1.2.1"}}, nil)
+		r.must(err)
+		r.equal("stopped", result.Stopped, "[web]")
+	})
+}
