@@ -95,7 +95,14 @@ func (p Progress) Left() time.Duration {
 	if done <= 0 || all <= done || p.Took < 100*time.Millisecond {
 		return 0
 	}
-	return time.Duration(float64(p.Took) * float64(all-done) / float64(done))
+	left := float64(all-done) / float64(done)
+	if p.Bytes > 0 { // on a slow link, the scan runs far ahead of the content
+		left = max(left, float64(p.BytesAll-p.Bytes)/float64(p.Bytes))
+	}
+	if left *= float64(p.Took); left >= 1<<63 { // too little is done to tell
+		return 0
+	}
+	return time.Duration(left)
 }
 
 // Since returns the progress as if the resync had begun at an earlier report.

@@ -19,7 +19,7 @@ type copying struct {
 	mu   sync.Mutex
 	done []resync.Progress // of each volume, in this node's own copying; nil: there is none
 
-	// The speed is measured from the start, or from the last change of resync_rate.
+	// The speed is measured from the start, from the end of the last scan, or from the last change of resync_rate.
 	from  time.Time
 	base  []resync.Progress // done at that time
 	limit int64             // resync_rate since then
@@ -35,10 +35,12 @@ func (c *copying) volumes() *resync.Volumes {
 		Progress: func(volume int, p resync.Progress) {
 			c.mu.Lock()
 			defer c.mu.Unlock()
+			scanEnded := false
 			if volume >= 1 && volume <= len(c.done) {
+				scanEnded = p.Walked && !c.done[volume-1].Walked && p.Bytes < p.BytesAll
 				c.done[volume-1] = p
 			}
-			if c.w.h.Facts().ResyncRate != c.limit {
+			if scanEnded || c.w.h.Facts().ResyncRate != c.limit {
 				c.measureFromNowLocked()
 			}
 		},

@@ -17,3 +17,20 @@ func TestAResyncForecastsNoEndBeforeItsLastVolume(t *testing.T) {
 		}
 	}
 }
+
+func TestTheForecastOfAResyncMatchesItsSizeAndRate(t *testing.T) {
+	simulate(t, func(b *testbed) {
+		a := b.a.open()
+		a.copying.begin()
+		began := time.Now()
+		afterOneSecond := func(mib int64, walked bool) time.Duration {
+			pass(time.Second)
+			a.copying.volumes().Progress(1, resync.Progress{Inodes: 5000, InodesAll: 5000, Bytes: mib << 20, BytesAll: 120 << 20, Walked: walked, Took: time.Since(began)})
+			return a.copying.progress().Left
+		}
+		wantEqual(b, "many small files", afterOneSecond(2, false), 59*time.Second)
+		pass(time.Minute)
+		afterOneSecond(2, true)
+		wantEqual(b, "after a long scan", afterOneSecond(4, true), 58*time.Second)
+	})
+}
