@@ -28,7 +28,12 @@ func TestTheStatusSaysHowToLinkTheSitesAfterRecover(t *testing.T) {
 	scenario(t, steps{linked, shared(withVolume), replicatedToLyon}, func(e *env) {
 		e.Kill(e.b, e.w)
 		time.Sleep(70 * time.Second)
-		e.Must(e.follow(e.a, api.OpRecover.Command(api.RecoverRequest{Keep: "a", VerifiedOff: []string{"b", "w"}}).On("", "", "")))
+		bubble.Do(e.a, api.OpRecover, api.RecoverRequest{Keep: "a", VerifiedOff: []string{"b", "w"}})
+		_ = e.a.AwaitExit()
+		e.Isolate(e.x) // until a has dropped its credential for lyon, x could confirm the new run (T5), and db would start
+		e.a.Start()
+		time.Sleep(15 * time.Second)
+		e.Heal()
 		const relink = "run hanode site remove paris at lyon, then hanode site invite lyon at paris"
 		e.awaitStatus(e.a, "services[db].remedy.text~"+relink, "alarms[site-silent].remedy~"+relink, "!services[db].note~site claim")
 		bubble.Do(e.x, api.OpSiteRemove, api.SiteRequest{Site: "paris"})
