@@ -71,9 +71,10 @@ func OnFailure(sv *cluster.ServiceSpec, k *cluster.CheckSpec) cluster.OnFailure 
 
 // WithoutPage returns what follows for a server that works, but does not have what its checks ask for. A restart cannot bring that back,
 // but another node may have it. shared means that another node has had the same result since the service was last ready
-// (state.NodesWithoutPage). Further moves would then only interrupt the clients that are still served.
-func WithoutPage(shared bool) (then string) {
-	if shared {
+// (state.NodesWithoutPage). Further moves would then only interrupt the clients that are still served. If each failover needs
+// an approval, that is for the operator to decide.
+func WithoutPage(sv *cluster.ServiceSpec, shared bool) (then string) {
+	if shared && sv.Failover != "manual" && len(sv.Approvers) == 0 {
 		return "ignore"
 	}
 	return "failover"

@@ -44,7 +44,7 @@ func (s *Runner) failWithoutPage(why string) {
 		s.AddStepOf(state.StepMissingPage, "the checked page or name is missing here too", "")
 		s.RecordSteps()
 	}
-	s.recordFailure(supervise.Active, why, remedy.WithoutPage(shared), true)
+	s.recordFailure(supervise.Active, why, remedy.WithoutPage(s.Spec(), shared), true)
 }
 
 // needsNoRetry reports whether a restart of a service that was given up would be useless, because it has recovered or only lacks a page.

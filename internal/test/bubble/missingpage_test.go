@@ -166,3 +166,20 @@ func TestTheOperatorLearnsWhyAServiceStaysWithoutItsPage(t *testing.T) {
 		awaitEvent(w, all[1], "db is unhealthy on b")
 	})
 }
+
+func TestEachApprovalMovesAServiceWithoutItsPage(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		var missingOn atomic.Value
+		all, spec := startWithPage(w, "abw", &missingOn)
+		all[0].Apply(strings.Replace(spec, `check "page"`, "failover = \"manual\"\n"+`check "page"`, 1))
+		missingOn.Store("ab")
+		for _, to := range []string{"b", "a"} {
+			time.Sleep(30 * time.Second)
+			_, _ = bubble.Try(all[0], api.OpApprove, api.ApproveRequest{Service: "db", Yes: true}) // it does not become ready
+			awaitActive(w, to)
+		}
+		if time.Sleep(time.Minute); len(w.Calls("start")) != 3 {
+			w.Errorf("db was started %d times, want 3", len(w.Calls("start")))
+		}
+	})
+}
