@@ -73,8 +73,9 @@ type Core struct {
 	lastApplied uint64 // index of the last command
 
 	shutdown   shutdown
-	logFailed  bool // see LogFailed
-	logStalled bool // see LogStalled
+	logFailed  bool            // see LogFailed
+	logStalled bool            // see LogStalled
+	ledAt      cluster.Instant // see noteLeader
 
 	proposals map[uint64]func(*Core, state.Outcome, error)
 	lastProp  uint64

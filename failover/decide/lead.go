@@ -17,7 +17,7 @@ const never = plan.Never
 // view is this moment as this member sees it. It is good until the next call: it is made many times a second, and its memory is used again.
 func (c *Core) view() *plan.View {
 	v := &c.viewed
-	*v = plan.View{Self: c.self, Up: c.now.Sub(c.started), Timing: c.timing, Group: &c.st.Group, Damping: 3, Members: v.Members[:0]}
+	*v = plan.View{Self: c.self, Up: c.now.Sub(c.started), Timing: c.timing, Group: &c.st.Group, Damping: 3, Members: v.Members[:0], Leaderless: c.isLeaderless()}
 	if s := c.st.Compiled(); s != nil {
 		v.Damping = s.MaxFailovers
 	}

@@ -2,6 +2,7 @@ package decide
 
 import (
 	"slices"
+	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/ticket"
@@ -20,6 +21,34 @@ func (c *Core) AnotherMemberLeads() bool {
 		}
 	}
 	return false
+}
+
+// electionTime is longer than an ordinary election takes.
+const electionTime = 2 * time.Second
+
+// awaitsLeader reports whether a majority is reachable, but none of its members knows a leader.
+func (c *Core) awaitsLeader() bool {
+	if c.leader != 0 || c.leads {
+		return false
+	}
+	for i := range c.peers {
+		if beat := c.peers[i].beat; beat != nil && beat.Leader != 0 && c.Alive(cluster.MemberNo(i)) {
+			return false
+		}
+	}
+	_, _, _, quorum := c.Quorum()
+	return quorum
+}
+
+// noteLeader records when this member was last not waiting for an election. That begins with its first leader.
+func (c *Core) noteLeader() {
+	if c.leader != 0 || c.ledAt != 0 && !c.awaitsLeader() {
+		c.ledAt = c.now
+	}
+}
+
+func (c *Core) isLeaderless() bool {
+	return c.ledAt != 0 && c.now.Sub(c.ledAt) >= electionTime && c.awaitsLeader()
 }
 
 // BlocksSiteFailover reports whether this node keeps a ticket in automatic mode for a service that is down, or whose writes are waiting.

@@ -183,6 +183,7 @@ func (c *Core) tick() {
 		return
 	}
 	c.silences()
+	c.noteLeader()
 	c.join()
 	for _, v := range c.svcs {
 		c.tend(v)

@@ -34,7 +34,7 @@ type Active struct {
 func (v *View) Leave(s *Service, a Active) (to *Member, kind, why string) {
 	self := v.Member(v.Self)
 	switch {
-	case self == nil || s.Paused || s.Lock.Held || s.Spec == nil:
+	case self == nil || s.Paused || s.Lock.Held || s.Spec == nil || v.Leaderless:
 		return nil, "", ""
 	case s.Approved && v.StaleSuccessor(s) != nil:
 		return v.StaleSuccessor(s), "failover", orElse(a.GaveUp, "the service has failed")
@@ -137,6 +137,8 @@ func (v *View) Switchover(s *Service, to string) (*Member, *Refusal) {
 		return no("the service has no active node", "hanode status "+s.Name)
 	case self != nil && to == self.Name:
 		return no(to+" is already the active node", "no action is needed; see hanode status")
+	case v.Leaderless:
+		return no("the cluster has no leader, so no other node could be promoted", "look for stalled state disks and blocked connections in hanode alarm list")
 	}
 	if (s.RunsAsync || NeverInSync(s.Spec)) && s.Lock.InSync.Without(v.Self) == 0 {
 		restart := fmt.Sprintf("run hanode service stop %[1]s and hanode service start %[1]s, and try again when the service is protected", s.Name)

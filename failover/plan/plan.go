@@ -121,6 +121,8 @@ type View struct {
 	Members []Member
 	Damping int // automatic failovers allowed within the window
 
+	Leaderless bool // a majority is reachable, but cannot elect a leader, so no Grant would follow a release
+
 	Others   []Neighbour              // all services, if any of them says something of another one, or of its load; else none
 	Capacity map[cluster.MemberNo]int // of the nodes for which the spec says it
 

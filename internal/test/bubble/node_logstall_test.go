@@ -102,3 +102,29 @@ func TestADeadStandbyIsDroppedAfterAStalledLogHasRecovered(t *testing.T) {
 		w.Must(a.WriteFile("$DIR/db/file", "written alone"))
 	})
 }
+
+func TestNoMoveBeginsWhileNobodyCanCommit(t *testing.T) {
+	for _, stalled := range []string{"abw", "aw", "bw"} {
+		bubble.Run(t, func(w *bubble.World) {
+			a, _, _ := startDB(w, "", "")
+			delay := func(d time.Duration) {
+				for _, m := range w.Machines() {
+					if strings.Contains(stalled, m.Name) {
+						m.DelayLog(d)
+					}
+				}
+				time.Sleep(8 * time.Second)
+			}
+			delay(time.Second)
+			_, err := bubble.Try(a, api.OpSwitchover, api.MoveRequest{Service: "db"})
+			mentions(w, err, "has no leader")
+			a.Break("db")
+			time.Sleep(3 * time.Second)
+			a.Repair("db")
+			awaitActive(w, "a")
+			time.Sleep(10 * time.Second)
+			delay(0)
+			bubble.Do(a, api.OpSwitchover, api.MoveRequest{Service: "db", To: "b"})
+		})
+	}
+}
