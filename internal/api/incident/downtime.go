@@ -88,19 +88,3 @@ func (t *Tracker) measureOutages(now time.Time) {
 		}
 	}
 }
-
-// noteRecovering takes a sample of a service. Only its active node knows that a failed service is ready
-// again, and Merge prefers that node's record because it has the alarm down.
-func (k *known) noteRecovering(recovering bool, previous, now time.Time) {
-	switch {
-	case !recovering:
-		k.readyAt = time.Time{}
-	case k.readyAt.IsZero():
-		k.readyAt = now.Add(-min(now.Sub(previous), downAfter) / 2)
-	case now.Sub(k.readyAt) > blip: // it would be stable by now, unless it failed between two samples
-		k.readyAt = now.Add(-blip)
-	}
-}
-
-// servedAt is when the latest period of downtime ended for clients.
-func (o *outage) servedAt() time.Time { return cmp.Or(o.ReadyAt, o.Until) }

@@ -73,7 +73,7 @@ func (t *Tracker) Moved(m Move, now time.Time) {
 	if few && !o.movedAt.IsZero() && o.To == m.From && m.To != m.From && !o.Sites {
 		r.note(o.movedAt, m.Service+" moved to "+o.To+", but did not become ready there.")
 	}
-	o.movedAt, o.ReadyAt = now, time.Time{}
+	o.movedAt = now
 	if o.Decision == "" && o.Relapses == 0 && m.Zero.Sub(o.Since) < time.Second { // the decision knows better than a sample
 		o.Began, o.Since = m.Zero, m.Zero
 	}
@@ -170,7 +170,7 @@ func (t *Tracker) Ready(decision string, after time.Duration, now time.Time) {
 	}
 	o.Until, o.Measured, o.Clients = o.Zero.Add(after), o.Since.Equal(o.Zero), api.ClientsServed
 	k := t.service(o.Name)
-	k.unserved, o.ReadyAt = time.Time{}, time.Time{}
+	k.unserved = time.Time{}
 	if k.latest != nil {
 		k.latest.progress = now
 	}

@@ -21,37 +21,6 @@ func TestAdviceNamesAServiceThatIsDownAndNeverARemovedOne(t *testing.T) {
 	equal(t, "without both", advice(), "")
 }
 
-// allDown is a history that counts all of an outage, including the time in which the service was not yet stable.
-type allDown struct{ History }
-
-func (allDown) Downtime(_ string, from, until time.Time) time.Duration { return until.Sub(from) }
-
-func TestAServiceMayBeReadyAgainBeforeItsIncidentOpens(t *testing.T) {
-	w := newWorld(t, "a", 1)
-	v := w.status.Service("s1")
-	v.State = api.StateStarting
-	w.pass(8 * time.Second)
-	v.State, v.Protection, v.Recovering = api.StateFailed, api.Down, true
-	w.pass(6 * time.Second)
-	v.State, v.Protection, v.Recovering = api.StateActive, api.Protected, false
-	w.pass(2 * time.Second)
-	contains(t, w.only().Summary, "s1 was down for about 8 s")
-}
-
-func TestAnOutageEndsWhenTheServiceBecameReadyAndStayedSo(t *testing.T) {
-	w := newWorld(t, "a", 1)
-	v := w.status.Service("s1")
-	w.History, v.State, v.Protection = allDown{}, api.StateFailed, api.Down
-	for _, v.Recovering = range []bool{false, false, false, true, false, true, true} {
-		w.pass(2 * time.Second)
-	}
-	v.State, v.Protection, v.Recovering = api.StateActive, api.Protected, false
-	w.pass(4 * time.Second)
-	in := w.only()
-	contains(t, in.Summary, "s1 was down for about 10 s")
-	equal(t, in.Timeline[1].Text, in.Timeline[1].At.Sub(in.Began.Time), 10*time.Second)
-}
-
 func TestAFailureSoonAfterALostQuorumIsAnotherIncident(t *testing.T) {
 	w := newWorld(t, "a", 1)
 	w.lose("b", "w")

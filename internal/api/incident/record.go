@@ -91,7 +91,6 @@ type outage struct {
 
 	Began, Since time.Time
 	Until        time.Time     `json:",omitzero"`
-	ReadyAt      time.Time     `json:",omitzero"`  // about when it was ready again, if it counted as failed until it had stayed ready
 	Earlier      time.Duration `json:",omitempty"` // the sum of the previous times
 	Recorded     time.Duration `json:",omitempty"` // all of its downtime according to the availability history; 0: unknown
 	Zero         time.Time     `json:",omitzero"`  // what the times of Decision count from
@@ -136,7 +135,7 @@ func (o *outage) reopen(since time.Time) {
 	since = slices.MaxFunc([]time.Time{since, o.Since, o.Until}, time.Time.Compare)
 	o.Relapses++
 	o.Brief, o.Recorded, o.ReportedBy, o.movedAt = false, 0, "", time.Time{}
-	o.Earlier, o.ReadyAt = o.Earlier+max(0, o.servedAt().Sub(o.Since)), time.Time{}
+	o.Earlier += max(0, o.Until.Sub(o.Since))
 	o.Estimated = o.Estimated || !o.Measured
 	o.Since, o.Until, o.Zero, o.Measured, o.Clients = since, time.Time{}, time.Time{}, false, api.ClientsDown
 }
@@ -148,9 +147,6 @@ func (o *outage) view(now time.Time) api.IncidentService {
 		out.OutageMs, out.Measured = api.Ms(o.Earlier+max(0, cmp.Or(o.Until, now).Sub(o.Since))), o.Measured && !o.Estimated
 		if o.Recorded > 0 && (!out.Measured || o.Unknown || o.Relapses > 0) { // the history takes the length of a single move from its decision too
 			out.OutageMs, out.Measured = api.Ms(o.Recorded), false
-		}
-		if !o.ReadyAt.IsZero() && !o.isOpen() && !o.Unknown { // the history includes the time in which it was not yet stable
-			out.OutageMs = min(out.OutageMs, api.Ms(o.Earlier+max(0, o.ReadyAt.Sub(o.Since))))
 		}
 		switch {
 		case o.ReportedBy == "":
@@ -502,15 +498,15 @@ func (r *record) milestones() (out []api.IncidentEntry) {
 		add(op.At, period(op.Text))
 	}
 	back := slices.DeleteFunc(slices.Clone(r.Services), func(o *outage) bool { return o.Clients != api.ClientsServed })
-	slices.SortStableFunc(back, func(a, b *outage) int { return a.servedAt().Compare(b.servedAt()) })
+	slices.SortStableFunc(back, func(a, b *outage) int { return a.Until.Compare(b.Until) })
 	for i, o := range back {
 		switch text := o.recovery(); {
 		case len(back) <= maxNames:
-			add(o.servedAt(), text)
+			add(o.Until, text)
 		case i == 0:
-			add(o.servedAt(), text+" It is the first to recover.")
+			add(o.Until, text+" It is the first to recover.")
 		case i == len(back)-1:
-			add(o.servedAt(), fmt.Sprintf("%s %d of %d services have recovered.", text, len(back), len(r.Services)))
+			add(o.Until, fmt.Sprintf("%s %d of %d services have recovered.", text, len(back), len(r.Services)))
 		}
 	}
 	switch {

@@ -59,7 +59,6 @@ type known struct {
 	downSince time.Time
 	unserved  time.Time // about when it stopped serving; unlike downSince, this includes restarts in place
 	lastFine  time.Time // when it was last seen to be served or stopped
-	readyAt   time.Time // see outage.ReadyAt
 	away      otherSite
 	latest    *record // the last incident that affected it
 	moved     *record // the last incident in which it failed over
@@ -88,7 +87,7 @@ func NewTracker(self string, saved []byte) (*Tracker, error) {
 			}
 			r.byService[o.Name] = o
 			if o.isOpen() {
-				o.Unknown, o.Recorded, o.ReadyAt, o.restored = true, 0, time.Time{}, true
+				o.Unknown, o.Recorded, o.restored = true, 0, true
 			}
 		}
 	}
@@ -194,7 +193,7 @@ func (t *Tracker) rewind(by time.Duration) {
 	for _, r := range t.records {
 		shift(&r.Began, &r.Opened, &r.Cleared, &r.Ended, &r.AckedAt, &r.Escalated, &r.LastMove, &r.progress)
 		for _, o := range r.Services {
-			shift(&o.Began, &o.Since, &o.Until, &o.ReadyAt, &o.Zero)
+			shift(&o.Began, &o.Since, &o.Until, &o.Zero)
 		}
 		for i := range r.Operations {
 			shift(&r.Operations[i].At)
@@ -204,7 +203,7 @@ func (t *Tracker) rewind(by time.Duration) {
 		}
 	}
 	for _, k := range t.services {
-		shift(&k.downSince, &k.unserved, &k.lastFine, &k.readyAt, &k.away.first, &k.away.last, &k.away.downSince)
+		shift(&k.downSince, &k.unserved, &k.lastFine, &k.away.first, &k.away.last, &k.away.downSince)
 	}
 	shift(&t.observed)
 	t.changed = true
@@ -355,7 +354,6 @@ func (t *Tracker) observeServices(s *api.Status) {
 		if fine {
 			k.lastFine = now
 		}
-		k.noteRecovering(v.Recovering, t.observed, now)
 		k.observeOtherSite(v, clients, now)
 		if o != nil && !o.isOpen() && now.Sub(o.Until) < blip { // without checks, even a program that exits at once is ready for a moment
 			brief := clients != api.ClientsServed
@@ -370,7 +368,6 @@ func (t *Tracker) observeServices(s *api.Status) {
 		case o.isOpen() && fine:
 			t.recover(k.latest, o, v, clients, now)
 		case o.isOpen():
-			o.ReadyAt = k.readyAt
 			if o.Clients = clients; v.Note != "" && !InTransit(v) && !o.Sites && k.latest.Cause != api.CauseSite {
 				o.Note = clip(v.Note)
 			}
@@ -452,7 +449,7 @@ func (t *Tracker) attribute(s *api.Status, v *api.Service, k *known, clients api
 	if r.AtStart && r.Cause != api.CauseService && k.lastFine.IsZero() && clients == api.ClientsDown { // it was down when this daemon started
 		o.Bound = api.LowerBound
 	}
-	o.Epoch, o.Clients, o.ReadyAt, o.Note = v.Epoch, clients, k.readyAt, cmp.Or(clip(v.Note), o.Note)
+	o.Epoch, o.Clients, o.Note = v.Epoch, clients, cmp.Or(clip(v.Note), o.Note)
 }
 
 // serviceIncident returns the incident for a service that failed on a reachable node.
@@ -487,7 +484,7 @@ func (t *Tracker) affect(r *record, service, from string, since, now time.Time) 
 	case !o.isOpen():
 		if o.Clients == api.ClientsServed && len(r.Services) <= maxNames { // the milestones have only the latest recovery
 			o.Brief = o.Brief || since.Sub(o.Until) < blip
-			r.note(o.servedAt(), o.recovery())
+			r.note(o.Until, o.recovery())
 		}
 		o.reopen(since)
 	}
