@@ -26,13 +26,25 @@ func (c *Core) AnotherMemberLeads() bool {
 // electionTime is longer than an ordinary election takes.
 const electionTime = 2 * time.Second
 
+// mayLead reports whether a member that is named as the leader does not deny it. A follower can keep naming a leader that has stalled.
+func (c *Core) mayLead(n cluster.MemberNo) bool {
+	if n == 0 || n > cluster.MaxMembers {
+		return false
+	}
+	if n == c.self {
+		return c.leader == c.self
+	}
+	beat := c.peers[n].beat
+	return beat == nil || !c.Alive(n) || beat.Leader == n
+}
+
 // awaitsLeader reports whether a majority is reachable, but none of its members knows a leader.
 func (c *Core) awaitsLeader() bool {
-	if c.leader != 0 || c.leads {
+	if c.leads || c.mayLead(c.leader) {
 		return false
 	}
 	for i := range c.peers {
-		if beat := c.peers[i].beat; beat != nil && beat.Leader != 0 && c.Alive(cluster.MemberNo(i)) {
+		if beat := c.peers[i].beat; beat != nil && c.mayLead(beat.Leader) && c.Alive(cluster.MemberNo(i)) {
 			return false
 		}
 	}
@@ -42,7 +54,7 @@ func (c *Core) awaitsLeader() bool {
 
 // noteLeader records when this member was last not waiting for an election. That begins with its first leader.
 func (c *Core) noteLeader() {
-	if c.leader != 0 || c.ledAt != 0 && !c.awaitsLeader() {
+	if (c.leader != 0 || c.ledAt != 0) && !c.awaitsLeader() {
 		c.ledAt = c.now
 	}
 }
