@@ -128,3 +128,22 @@ func TestNoMoveBeginsWhileNobodyCanCommit(t *testing.T) {
 		})
 	}
 }
+
+// db cannot move without an operator, so only the exit of the daemon would stop it.
+func TestANodeStaysIfTheOtherLogsStallAfterItsOwn(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		all := w.Site("paris", "a", "b", "w")
+		a, witness := all[0], all[2]
+		a.Apply(dbSpec(`failover = "manual"`, ""))
+		awaitActive(w, "a")
+		time.Sleep(5 * time.Second)
+		a.DelayLog(time.Second)
+		awaitAlarm(w, a, alarm.StoreStalled, "")
+		time.Sleep(5 * time.Second)
+		witness.DelayLog(time.Second)
+		time.Sleep(30 * time.Second)
+		if on := w.RunsOn("db"); on != "a" || !a.Up() {
+			w.Errorf("db runs on %q, want it undisturbed on a", on)
+		}
+	})
+}
