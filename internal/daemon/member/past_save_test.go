@@ -43,4 +43,8 @@ func TestAMemberDoesNotWaitLongForAHungDisk(t *testing.T) {
 	if got := m.saveTimeout(nil); got != finalSaveTimeoutFailed {
 		t.Errorf("a member whose disk hangs waits %v", got)
 	}
+	m.onAlarm(raft.Alarm{Kind: raft.AlarmRecovered})
+	if got := m.saveTimeout(nil); got != finalSaveTimeout {
+		t.Errorf("a member whose disk has recovered waits %v", got)
+	}
 }
