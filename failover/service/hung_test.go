@@ -115,3 +115,18 @@ func TestEveryStopWaitsForTheVerdictOfACheckWithoutAResponse(t *testing.T) {
 		}
 	}
 }
+
+func TestAProgramThatABeforeStopHookSilencesIsStoppedGracefully(t *testing.T) {
+	withRig(t, "before-stop may-fail", func(r *rig) {
+		r.useChecks(cluster.CheckSpec{Name: "page", Kind: "http"})
+		r.promote()
+		r.trace()
+		r.result("page", agent.StateOK)
+		r.inject("before-stop", errHangs)
+		r.OrderPrepare(decide.Prepare{Epoch: 1})
+		r.want("before-stop")
+		r.onCheck(agent.Status{Name: "page", State: agent.StateFailed, LastOK: 1, Hung: true})
+		time.Sleep(2 * time.Second)
+		r.want("stop DRAINED")
+	})
+}
