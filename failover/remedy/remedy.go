@@ -69,6 +69,12 @@ func OnFailure(sv *cluster.ServiceSpec, k *cluster.CheckSpec) cluster.OnFailure 
 	return policy
 }
 
+// IsAdvisory reports whether a failure of the check never restarts, moves or stops the service. Its timeout is then no reason for a kill.
+func IsAdvisory(sv *cluster.ServiceSpec, k *cluster.CheckSpec) bool {
+	policy := OnFailure(sv, k)
+	return policy.Restarts == 0 && policy.Then == "ignore"
+}
+
 // WithoutPage returns what follows for a server that works, but does not have what its checks ask for. A restart cannot bring that back,
 // but another node may have it. shared means that another node has had the same result since the service was last ready
 // (state.NodesWithoutPage). Further moves would then only interrupt the clients that are still served. If each failover needs

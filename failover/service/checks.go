@@ -153,7 +153,7 @@ func (s *Runner) checkHangs() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range s.checks {
-		if c.State == agent.StateFailed && c.Hung && !s.checkPaused(c.Name) {
+		if c.State == agent.StateFailed && s.showsHang(c) {
 			return true
 		}
 	}

@@ -3,9 +3,12 @@ package service
 import (
 	"context"
 	"maps"
+	"slices"
 	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/agent"
+	"github.com/hanode/hanode/failover/remedy"
 )
 
 const (
@@ -21,6 +24,13 @@ func (s *Runner) isHung() bool {
 	return givenUp && s.checkHangs() || s.stoppedResponding(agent.StateFailed)
 }
 
+// showsHang reports whether a result is evidence that the program hangs. It requires mu.
+func (s *Runner) showsHang(c agent.Status) bool {
+	spec := s.Spec()
+	isAdvisory := func(k cluster.CheckSpec) bool { return k.Name == c.Name && remedy.IsAdvisory(spec, &k) }
+	return c.Hung && !s.checkPaused(c.Name) && !slices.ContainsFunc(spec.Checks, isAdvisory)
+}
+
 // stoppedResponding reports whether a check that used to pass is in the given state for lack of a response,
 // and the service fails if that check does.
 func (s *Runner) stoppedResponding(state agent.State) (found bool) {
@@ -28,7 +38,7 @@ func (s *Runner) stoppedResponding(state agent.State) (found bool) {
 	defer s.mu.Unlock()
 	results := maps.Clone(s.checks)
 	for name, c := range results {
-		if c.State == state && c.Hung && c.LastOK != 0 && !s.checkPaused(name) {
+		if c.State == state && c.LastOK != 0 && s.showsHang(c) {
 			c.State = agent.StateFailed
 			results[name], found = c, true
 		}
