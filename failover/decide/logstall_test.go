@@ -25,3 +25,17 @@ func TestALeaderCountsOnlyIfItDoesNotDenyIt(t *testing.T) {
 		}
 	}
 }
+
+func TestAHungDiskCausesAFailoverOnlyWhenThereIsALeader(t *testing.T) {
+	k := dataBench(t)
+	hung := DiskFailed{Service: 1, Text: "no response", Hung: true}
+	k.step(Leadership{Leader: a, Mine: true})
+	k.pass(electionTime, b, w)
+	k.step(Leadership{})
+	if k.pass(2*electionTime, b, w); find[Close](k.step(hung)) != nil {
+		t.Fatal("the service was released although no Grant could follow")
+	}
+	if k.step(Leadership{Leader: a, Mine: true}); find[Close](k.step(hung)) == nil {
+		t.Error("the service stayed although the cluster has a leader again")
+	}
+}

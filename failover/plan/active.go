@@ -114,7 +114,12 @@ func (v *View) other(s *Service) *Member {
 }
 
 // Successor is the best other node that can take over at once from an active that cannot go on.
-func (v *View) Successor(s *Service) *Member { return v.other(s.unstuck()) }
+func (v *View) Successor(s *Service) *Member {
+	if v.Leaderless {
+		return nil
+	}
+	return v.other(s.unstuck())
+}
 
 // Switchover checks an operator's order to move the service to a named node, or to the best one, and answers where it goes.
 func (v *View) Switchover(s *Service, to string) (*Member, *Refusal) {

@@ -182,7 +182,7 @@ func (v *View) full(s *Service, m *Member, precedes func(*Neighbour) bool) strin
 // not here any more. to is where it goes; nil: nowhere, and then it stops until there is room.
 func (v *View) GiveWay(s *Service) (to *Member, why string) {
 	self := v.Member(v.Self)
-	if self == nil || s.Paused || s.Lock.Held || s.Spec == nil || len(v.Others) == 0 {
+	if self == nil || s.Paused || s.Lock.Held || s.Spec == nil || len(v.Others) == 0 || v.Leaderless {
 		return nil, ""
 	}
 	if why = v.clash(s, self); why == "" {
