@@ -5,11 +5,10 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/cluster/ticket"
 )
 
-// LogStalled reports the beginning or the end of a lasting stall of this node's Raft log. Its commands may still commit, but it cannot apply them.
-type LogStalled struct{ Lasting bool }
+// LogStalled reports the beginning or the end of a stall of this node's Raft log. Its commands may still commit, but it cannot apply them.
+type LogStalled struct{ Stalled bool }
 
 func (LogStalled) event() {}
 
@@ -63,14 +62,22 @@ func (c *Core) isLeaderless() bool {
 	return c.ledAt != 0 && c.now.Sub(c.ledAt) >= electionTime && c.awaitsLeader()
 }
 
-// BlocksSiteFailover reports whether this node keeps a ticket in automatic mode for a service that is down, or whose writes are waiting.
-func (c *Core) BlocksSiteFailover() bool {
-	return slices.ContainsFunc(c.svcs, func(v *service) bool {
-		if !c.runsTicket(v) || !c.ticketOf(v).Holds() || c.ticketOf(v).Mode != ticket.Automatic {
-			return false
-		}
-		holder := c.rec(v).Lock.Holder.Node
+// yieldsTicket reports whether this node should let the ticket of a service's group expire. Without a leader, a member of the group
+// that is down cannot fail over within the site, so only the other site can help. The ticket is renewed again if it recovers in time.
+func (c *Core) yieldsTicket(v *service) bool {
+	if other := v.sites.Site; !c.isLeaderless() || !other.Lately(c.now) || other.Unable != "" {
+		return false
+	}
+	return c.needsFailover(v) || slices.ContainsFunc(c.group(v).siblings, c.needsFailover)
+}
+
+// needsFailover reports whether a service is down, or its writes are blocked. Only its active node knows whether the policy ignores a failure.
+func (c *Core) needsFailover(v *service) bool {
+	l := &c.rec(v).Lock
+	if holder := l.Holder.Node; holder != c.self {
 		r := c.facts(v).Reports[holder]
-		return c.age(holder) >= c.timing.Kick || !r.Serving || r.Unhealthy || v.data.outlastsHang || v.data.slow != 0
-	})
+		return c.age(holder) >= c.timing.Kick || !r.Serving || r.Unhealthy
+	}
+	isLost := func(n cluster.MemberNo) bool { return c.lost(v, n) != "" }
+	return !v.holder.Renews() || v.gaveUp != "" || v.data.outlastsHang || l.Data && slices.ContainsFunc(l.InSync.Without(c.self).List(), isLost)
 }

@@ -81,7 +81,7 @@ func (c *Core) Step(now cluster.Instant, wall int64, ev Event) []Action {
 	case LogFailed:
 		c.logFailed = true
 	case LogStalled:
-		c.logStalled = e.Lasting
+		c.logStalled = e.Stalled
 	case ShuttingDown:
 		c.onShuttingDown(e)
 	case Draining:

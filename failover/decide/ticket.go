@@ -99,7 +99,7 @@ func (c *Core) MayBeFollowed(s *state.Service) bool {
 func (c *Core) Errands(now cluster.Instant) (out []Errand) {
 	add := func(site, arbiter string, v *service, q ticket.Question) {
 		q.Service = c.name(v)
-		if _, _, _, quorum := c.Quorum(); !quorum && (site != "" || !c.servesGroup(v)) {
+		if _, _, _, quorum := c.Quorum(); !quorum && (site != "" || !c.servesGroup(v)) || c.yieldsTicket(v) {
 			q.Want = ticket.News // a node that can do nothing does not keep the ticket at its site
 		}
 		for i := range out {

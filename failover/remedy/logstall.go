@@ -19,7 +19,5 @@ type LogStall struct {
 func (s LogStall) AllowsHandover() bool { return !s.Stalled || s.OthersLedFor >= logRecoverySpread }
 
 // CallsForExit reports whether the daemon should exit. It must not act on an outdated log while the others make decisions. If nobody can
-// commit, its exit would only stop services, unless that lets the other site take over one that is already down.
-func (s LogStall) CallsForExit(blocksSiteFailover bool) bool {
-	return s.Lasting && (s.AllowsHandover() || blocksSiteFailover)
-}
+// commit, its exit would only stop services.
+func (s LogStall) CallsForExit() bool { return s.Lasting && s.AllowsHandover() }

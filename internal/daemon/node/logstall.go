@@ -33,9 +33,9 @@ func (n *Node) watchLogStall(ctx context.Context) error {
 	reported := false
 	rt.Every(ctx, tendEvery, func() {
 		stall := n.logStall.get()
-		if stall.Lasting != reported {
-			reported = stall.Lasting
-			n.m.Step(decide.LogStalled{Lasting: reported})
+		if stall.Stalled != reported {
+			reported = stall.Stalled
+			n.m.Step(decide.LogStalled{Stalled: reported})
 		}
 		if !stall.Stalled {
 			return
@@ -46,7 +46,7 @@ func (n *Node) watchLogStall(ctx context.Context) error {
 				s.OthersLedFor = 0
 			}
 		})
-		if n.logStall.get().CallsForExit(member.Ask(n.m, (*decide.Core).BlocksSiteFailover)) {
+		if n.logStall.get().CallsForExit() {
 			n.stop()
 		}
 	})

@@ -10,9 +10,9 @@ import (
 	"github.com/hanode/hanode/internal/test/bubble"
 )
 
-// db has automatic site failover, and web does not. db recovers on a within seconds of each event.
+// db has automatic site failover, and web does not. db recovers on a after each event.
 func TestAStalledNodeStaysUnlessASiteFailoverIsNeeded(t *testing.T) {
-	for _, event := range []string{"none", "crash", "failed check", "ignored check", "other site down"} {
+	for _, event := range []string{"crash", "failed check", "ignored check", "other site down"} {
 		t.Run(event, func(t *testing.T) {
 			bubble.Run(t, func(w *bubble.World) {
 				sites := startTwoSites(w, "c")
@@ -33,19 +33,23 @@ func TestAStalledNodeStaysUnlessASiteFailoverIsNeeded(t *testing.T) {
 				switch event {
 				case "crash":
 					a.Crash("db")
-				case "failed check", "ignored check":
+				case "failed check":
 					failing.Store(true)
 					time.Sleep(5 * time.Second)
+					failing.Store(false)
+				case "ignored check":
+					failing.Store(true)
+					time.Sleep(30 * time.Second)
 					failing.Store(false)
 				case "other site down":
 					w.Kill(sites.on["c"])
 					time.Sleep(10 * time.Second)
 					a.Break("db")
-					time.Sleep(2 * time.Second)
+					time.Sleep(30 * time.Second)
 					a.Repair("db")
 				}
 				time.Sleep(40 * time.Second)
-				if on := w.RunsOn("web"); on != "a" {
+				if on := w.RunsOn("web"); on != "a" || w.RunsOn("db") != "a" {
 					w.Errorf("web runs on %q and db on %q. The daemon on a is running: %v", on, w.RunsOn("db"), a.Up())
 				}
 			})

@@ -86,6 +86,9 @@ func TestAStalledLogDoesNotKeepAFailedServiceAtItsSite(t *testing.T) {
 		}
 		a.Break("db")
 		awaitActive(w, "c")
+		if time.Sleep(10 * time.Second); w.RunsOn("web") != "a" {
+			w.Error("the site failover of db has stopped web")
+		}
 	})
 }
 
