@@ -10,6 +10,7 @@ import (
 	"time"
 
 	hraft "github.com/hashicorp/raft"
+	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/raft"
@@ -23,6 +24,9 @@ const (
 	recoverDir  = "recover"
 )
 
+// recoverMiB is the space for the new cluster's identity and its first snapshot.
+const recoverMiB = 16
+
 // RecoverOrder forks the cluster to one member whose quorum is lost for good. Whoever gives it has made sure of that, and that no other member runs.
 type RecoverOrder struct {
 	ClusterID string   `json:"cluster_id"` // of the new cluster
@@ -35,6 +39,11 @@ type RecoverOrder struct {
 
 // OrderRecover makes the order durable; FinishRecover carries it out when no daemon runs on the directory. It returns the new cluster's id.
 func (d *Dir) OrderRecover(off []string, who, reason string) (string, error) {
+	// The daemon cannot start until the recovery has completed, so a full disk would turn the request into an outage.
+	var fs unix.Statfs_t
+	if unix.Statfs(d.Path, &fs) == nil && fs.Blocks > 0 && fs.Bfree*uint64(fs.Bsize) < recoverMiB<<20 {
+		return "", fmt.Errorf("the recovery needs %d MiB of free space in %s. Free up space, then run the command again", recoverMiB, d.Path)
+	}
 	o := RecoverOrder{ClusterID: pki.NewClusterID(), Off: off, Who: who, Reason: reason, At: time.Now().UnixMilli(), GossipKey: newGossipKey()}
 	return o.ClusterID, writeJSON(filepath.Join(d.Path, recoverFile), o)
 }
