@@ -49,6 +49,10 @@ func (c *Change) caveats(ctx context.Context) []string {
 		if c.Kind != KindApply && claim.ReplicatesItself(c.m.state().Compiled().Service(name)) {
 			notes = append(notes, name+" replicates its own data, so hanode cannot confirm that its last writes reached the new node")
 		}
+		if s := c.m.state().ServiceByName(name); c.spec != nil && s != nil && (s.Stopped || s.Lock.Ticket.Elsewhere()) {
+			notes = append(notes, fmt.Sprintf("%s was stopped or moved to another site before it was confirmed to be healthy with the new spec. "+
+				"If it fails to start, run hanode spec revert %d", name, c.Version-1))
+		}
 		if c.spec != nil && c.spec.restarts(name) {
 			notes = append(notes, RestartLoss(c.spec.old.Service(name))...)
 		}

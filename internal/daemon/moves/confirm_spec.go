@@ -134,7 +134,11 @@ func (c *Change) revert(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if why := c.spec.whyIrreversible(st); why != "" {
+	why := c.spec.whyIrreversible(st)
+	if latest := c.m.state().Spec.N; latest != c.Version {
+		why = fmt.Sprintf("spec version %d has been applied since, and a rollback would undo that too", latest)
+	}
+	if why != "" {
 		return "", api.Refusal("rollback refused", why,
 			fmt.Sprintf("correct the spec with hanode spec edit, or review hanode spec revert %d --plan", c.Version-1))
 	}

@@ -313,3 +313,27 @@ func TestOnlyARevertThatCannotAffectDataSkipsAnUnreachableNode(t *testing.T) {
 		})
 	}
 }
+
+func TestAnApplyThatALaterCommandInterruptsSaysHowToRevertIt(t *testing.T) {
+	for _, later := range []string{"stop", "apply"} {
+		bubble.Run(t, func(w *bubble.World) {
+			a, b := startCheckedDB(w, pageCheck)
+			typo := strings.Replace(pageCheck, `"page"]`, `"typo"]`, 1)
+			result := make(chan any, 1)
+			go func() {
+				if out, err := bubble.Try(b, api.OpApply, api.ApplyRequest{Text: w.Spec(checkedDB(typo))}); err != nil {
+					result <- api.AsError(err).Do
+				} else {
+					result <- out
+				}
+			}()
+			w.Until("the spec is in effect", func() bool { return a.State().Spec.N == 2 })
+			if later == "stop" {
+				bubble.Do(a, api.OpService, api.ServiceRequest{Service: "db", Action: api.ActionStop})
+			} else {
+				a.Apply(checkedDB(typo + "priority = 5"))
+			}
+			mentions(w, <-result, "hanode spec revert 1")
+		})
+	}
+}
