@@ -421,7 +421,7 @@ func unready(st *api.Status, skipVerify bool) ssh.Trouble {
 				continue
 			}
 		}
-		if len(reasons) > 0 {
+		if len(reasons) > 0 && s.State != api.StateFailed {
 			why = strings.Join(reasons, ", ")
 		}
 		if s.State == api.StateActive && why == api.ReasonApprovalNeeded {

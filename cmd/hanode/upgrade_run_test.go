@@ -87,3 +87,11 @@ func TestTheFailoverLimitStopsAnUpgradeOnlyIfItCanPreventAFailover(t *testing.T)
 		}
 	}
 }
+
+func TestAnUpgradeDoesNotBlameTheFailoverLimitForAFailedService(t *testing.T) {
+	st := &api.Status{Cluster: api.Cluster{Quorum: true}, Services: api.List[api.Service]{
+		{Name: "db", State: api.StateFailed, Protection: api.Down, ProtectionReasons: []string{api.ReasonHeld}, Nodes: []string{"a", "b"}}}}
+	if got := unready(st, false); got.Do != "hanode explain db" {
+		t.Errorf("got %+v", got)
+	}
+}

@@ -194,7 +194,7 @@ func groupedServices(w io.Writer, s *api.Status, l layout, o Options) {
 	for _, g := range groups[:min(l.details, len(groups))] {
 		name := clean(g.first.Name)
 		if g.size > 1 {
-			name += fmt.Sprintf(" (%d more have the same status)", g.size-1)
+			name += fmt.Sprintf(" (%d more with the same status)", g.size-1)
 		}
 		fmt.Fprintf(w, "\n%s\n", o.paint(bold, name))
 		beside(w, s, g.first, o)

@@ -43,7 +43,7 @@ func TestHundredsOfServicesWithTheSameProblemAreCounted(t *testing.T) {
 	var b strings.Builder
 	Status(&b, s, Options{Width: 200})
 	got := b.String()
-	for _, want := range []string{"s0 (198 more have the same status)", "its disk is full", "node b is unreachable", "failed-over (199)"} {
+	for _, want := range []string{"s0 (198 more with the same status)", "its disk is full", "node b is unreachable", "failed-over (199)"} {
 		if !strings.Contains(got, want) || strings.Count(got, "\n") > 40 {
 			t.Errorf("want %q on a short screen:\n%s", want, got)
 		}

@@ -265,7 +265,7 @@ func (r *record) presentTitle() string {
 	case r.ShutDown:
 		return r.subject() + " was shut down."
 	case r.Overloaded && !r.Observed:
-		return r.subject() + " was overloaded."
+		return r.subject() + " was overloaded, or its state disk stalled."
 	case r.Restarted && !r.Observed:
 		return r.subject() + " restarted."
 	case r.Cause == api.CauseSite && !r.Observed:

@@ -42,6 +42,8 @@ func TestAnActionIsLoggedBeforeItRuns(t *testing.T) {
 	try("the failure is not logged", r, `failed~injected | warning~shows it as done | log`, Fail("disconnect"), FailCommit(2))
 	try("a promoted replica reconnects", request{Action: api.VolumeConnect}, `call=disconnect false | Text~resumes | log`,
 		onA, keeps(disks.Kept{Off: true}))
+	try("a disconnected replica is not rebuilt yet", request{Action: api.VolumeReplace, Order: Plan}, `Text~hanode volume connect db`,
+		InSync("db", "b"), keeps(disks.Kept{Off: true}))
 }
 
 func TestStatus(t *testing.T) {

@@ -294,6 +294,9 @@ func (b *Handlers) volumeOrder(ctx context.Context, r *api.VolumeRequest, d *sta
 	default:
 		return api.Errorf(api.CodeUsage, "unknown volume action %q", r.Action)
 	}
+	if k.Off && (r.Action == api.VolumeResync || r.Action == api.VolumeReplace) {
+		out.Text = append(out.Text, "the replica is disconnected, so the copy begins only after hanode volume connect "+name+" --node "+d.Self)
+	}
 	if r.Plan {
 		return nil
 	}
