@@ -57,7 +57,7 @@ func (c *Core) report(v *service) Report {
 	own := c.ownReport(v)
 	r := Report{Service: v.no, Epoch: own.Epoch, Ready: own.Ready, Unhealthy: own.Unhealthy, Serving: own.Serving, NoTicket: own.NoTicket, FenceDoubt: own.FenceDoubt, Replica: own.Replica,
 		WasReady: own.WasReady, CheckFailed: own.CheckFailed && own.Serving, Unverified: own.Unverified && !own.Serving,
-		VerifyFailed: own.VerifyFailed && !own.Serving, DiskStalled: own.DiskStalled}
+		VerifyFailed: own.VerifyFailed && !own.Serving, DiskStalled: own.DiskStalled, PingFails: own.PingFails}
 	c.durable(v, &r)
 	return r
 }
@@ -67,7 +67,7 @@ func (r *Report) room() int {
 	if r.Durable {
 		room = durableRoom
 	}
-	if r.NoTicket || r.FenceDoubt || r.VerifyFailed || r.DiskStalled || r.Replica != 0 && r.Unhealthy || max(r.Epoch, r.DurEpoch) >= longEpoch {
+	if r.NoTicket || r.FenceDoubt || r.VerifyFailed || r.DiskStalled || r.PingFails || r.Replica != 0 && r.Unhealthy || max(r.Epoch, r.DurEpoch) >= longEpoch {
 		room++
 	}
 	return room

@@ -54,10 +54,7 @@ func (c *Core) facts(v *service) *plan.Service {
 	*out = plan.Service{No: s.No, Name: s.Name, Spec: c.spec(v), Lock: &s.Lock, Stopped: s.Stopped, Paused: s.PausedUntil > c.wall, Avoids: c.st.Avoids(s, c.wall),
 		HeldWhy: s.HeldWhy, Reports: out.Reports}
 	out.Approved, out.Approver = s.Approved()
-	out.Untracked = c.untracked()
-	if s.Lock.Eligible.Without(s.Lock.Holder.Node).Len() > 1 { // otherwise there is no choice
-		out.StartFailed = c.startFailedOn(s.Name)
-	}
+	out.Untracked, out.StartFailed = c.untracked(), c.startFailedOn(s.Name)
 	out.Since, out.Interrupted = c.now.Sub(v.learned), c.wasInterrupted(v, s.Lock.Holder.Node)
 	if v.failing != 0 {
 		out.FailingFor = min(c.now.Sub(v.failing), out.Since)
@@ -80,7 +77,7 @@ func (c *Core) facts(v *service) *plan.Service {
 		}
 		if r, ok := p.said[s.No]; ok {
 			out.Reports[cluster.MemberNo(i)] = plan.Report{Ready: r.Ready, Unhealthy: r.Unhealthy, Serving: r.Serving, NoTicket: r.NoTicket, Epoch: r.Epoch, FenceDoubt: r.FenceDoubt, Replica: r.Replica,
-				WasReady: r.WasReady, Unverified: r.Unverified, VerifyFailed: r.VerifyFailed, DiskStalled: r.DiskStalled}
+				WasReady: r.WasReady, Unverified: r.Unverified, VerifyFailed: r.VerifyFailed, DiskStalled: r.DiskStalled, PingFails: r.PingFails}
 		}
 	}
 	if r, ok := v.released[s.Lock.Epoch]; ok {

@@ -82,6 +82,8 @@ type Report struct {
 	VerifyFailed bool `pb:"16"` // see plan.Report
 
 	DiskStalled bool `pb:"20"` // see plan.Report
+
+	PingFails bool `pb:"21"` // see plan.Report
 }
 
 // Renew asks voters to extend the sender's leases. Sent is by the sender's clock and comes back in the Ack.
@@ -416,6 +418,9 @@ type Health struct {
 	StartFailed  FailedStart
 	Retrying     string // not empty: it is still down after on_failure called for a failover, and why
 	MissingPage  bool   // it was given up only because its checks ask for something that the server does not have
+
+	PingFails bool // see plan.Report
+	Up        bool // the active service is ready now, even if not for long enough to count as healthy
 }
 
 // Order is an operator's order to move a service that this member holds.

@@ -46,7 +46,8 @@ func (v *View) Leave(s *Service, a Active) (to *Member, kind, why string) {
 		return to, "failover", a.GaveUp
 	case a.Unreached != "" && v.asks(s) == "" && s.FailingFor >= v.RetryAfter(s):
 		// Whoever is not ready may be cut off by the same switch: then it is better to stay.
-		if to := v.other(s.unstuck()); to != nil && s.Reports[to.No].Ready {
+		// A service that may still have clients is not given to a node on which its start is expected to fail.
+		if to := v.other(s.unstuck()); to != nil && s.Reports[to.No].Ready && (s.Reports[v.Self].Unhealthy || s.pastFailure(to.No) == "") {
 			return to, "failover", a.Unreached
 		}
 	}
@@ -142,6 +143,8 @@ func (v *View) Switchover(s *Service, to string) (*Member, *Refusal) {
 		return no("the service has no active node", "hanode status "+s.Name)
 	case self != nil && to == self.Name:
 		return no(to+" is already the active node", "no action is needed; see hanode status")
+	case self != nil && s.Spec != nil && s.Lock.Data && s.Lock.InSync.Without(v.Self) == 0 && !slices.Contains(s.Spec.Nodes, self.Name):
+		return no(self.Name+" is not in the nodes of the service, so it does not replicate to them", "add "+self.Name+" to nodes again, and remove it when another node is in sync")
 	case v.Leaderless:
 		return no("the cluster has no leader, so no other node could be promoted", "look for stalled state disks and blocked connections in hanode alarm list")
 	}

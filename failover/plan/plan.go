@@ -53,6 +53,8 @@ type Report struct {
 
 	VerifyFailed bool // the verification of this standby has found that a start would probably fail
 	DiskStalled  bool // the disk of its replica is keeping a request waiting
+
+	PingFails bool // a check of the network fails there; set on a standby only if nothing else makes it unhealthy
 }
 
 // Service is everything that is known of one service.

@@ -240,6 +240,22 @@ func TestTheActiveLeavesOnlyWithAReasonAndATarget(t *testing.T) {
 			return Active{Unreached: "no carrier"}
 		}, 0, ""},
 		{"and the other node is only just starting", func(v *View, s *Service) Active { s.Reports[b] = Report{}; return Active{Unreached: "no carrier"} }, 0, ""},
+		{"and its last start failed on the other node", func(v *View, s *Service) Active {
+			s.StartFailed = cluster.SetOf(b)
+			return Active{Unreached: "no gateway"}
+		}, 0, ""},
+		{"but no client at all reaches it here", func(v *View, s *Service) Active {
+			s.StartFailed, s.Reports[a] = cluster.SetOf(b), Report{Unhealthy: true}
+			return Active{Unreached: "no carrier"}
+		}, b, "failover"},
+		{"it has failed, and the other node only fails a ping", func(v *View, s *Service) Active {
+			s.Reports[a], s.Reports[b] = Report{Unhealthy: true}, Report{Unhealthy: true, PingFails: true}
+			return Active{GaveUp: "x"}
+		}, b, "failover"},
+		{"it has failed, and both nodes fail the ping", func(v *View, s *Service) Active {
+			s.Reports[a], s.Reports[b] = Report{Unhealthy: true, PingFails: true}, Report{Unhealthy: true, PingFails: true}
+			return Active{GaveUp: "x"}
+		}, 0, ""},
 		{"it is drained", func(v *View, s *Service) Active { v.Member(a).Drained = true; return Active{} }, b, "drain"},
 		{"it is drained and the standby is behind", func(v *View, s *Service) Active {
 			v.Member(a).Drained, s.Lock.Data, s.Lock.InSync = true, true, cluster.SetOf(a)
@@ -284,6 +300,9 @@ func TestASwitchoverIsRefusedWithAWayOn(t *testing.T) {
 		{"to a silent node", func(v *View, s *Service) { v.silent(b) }, "b", "", "b is unreachable"},
 		{"to the best node when there is none", func(v *View, s *Service) { v.silent(b) }, "", "", "no other node can take over now"},
 		{"to a node that is behind", func(v *View, s *Service) { s.Lock.Data, s.Lock.InSync = true, cluster.SetOf(a) }, "b", "", "not in sync"},
+		{"from a node that is no longer listed", func(v *View, s *Service) {
+			s.Lock.Data, s.Lock.InSync, s.Spec.Nodes = true, cluster.SetOf(a), []string{"b"}
+		}, "b", "", "a is not in the nodes of the service"},
 		{"in mode async", func(v *View, s *Service) {
 			s.Lock.Data, s.Lock.InSync, s.Spec.Volumes = true, cluster.SetOf(a), []cluster.VolumeSpec{{Name: "data", Mode: "async"}}
 		}, "b", "", "no standby is ever in sync"},

@@ -50,11 +50,13 @@ func (s *Service) Stale(n cluster.MemberNo) bool {
 }
 
 // unhealthy reports whether the active node must not hand the service over to a node. A replication check that has failed only
-// since the service itself failed does not count, nor does one that an operator has overridden.
+// since the service itself failed does not count, nor does one that an operator has overridden. Neither does a failed ping,
+// if the service has failed on a node that passes it: the program may at least run there.
 func (s *Service) unhealthy(n cluster.MemberNo) bool {
 	r := s.Reports[n]
-	excused := (r.WasReady || s.Approved && s.Stale(n)) && s.Reports[s.Lock.Holder.Node].Unhealthy && !s.Lock.Data && !r.FenceDoubt
-	return r.Unhealthy && !excused
+	active := s.Reports[s.Lock.Holder.Node]
+	excused := (r.WasReady || s.Approved && s.Stale(n)) && !s.Lock.Data && !r.FenceDoubt || r.PingFails && !active.PingFails
+	return r.Unhealthy && !(excused && active.Unhealthy)
 }
 
 // StaleSuccessor returns the stale standby to which a failed but reachable active node hands the service over once an operator

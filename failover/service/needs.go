@@ -108,6 +108,18 @@ func (d *Needs) SetFull(now cluster.Instant, full string) bool {
 func (d *Needs) ForTakeover(now cluster.Instant) string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	return cmp.Or(d.missingToStart(now), d.network.unfit, d.doubtForTakeover())
+}
+
+// onlyPingFails reports whether a check of the network is the only reason against a takeover.
+func (d *Needs) onlyPingFails(now cluster.Instant) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.network.unfit != "" && d.missingToStart(now) == "" && d.doubtForTakeover() == ""
+}
+
+// missingToStart returns why the service could not start or be reached on this node, or "". It requires mu.
+func (d *Needs) missingToStart(now cluster.Instant) string {
 	switch {
 	case d.missing != "":
 		return d.missing
@@ -118,7 +130,7 @@ func (d *Needs) ForTakeover(now cluster.Instant) string {
 	case d.looked != 0 && now.Sub(d.looked) >= lookStale:
 		return fmt.Sprintf("checking its programs, users and directories has been blocked for %s; a file system or directory service is hung", human.Duration(now.Sub(d.looked).Round(time.Second)))
 	}
-	return cmp.Or(d.cut, d.network.unfit, d.doubtForTakeover())
+	return d.cut
 }
 
 // CutOff is why clients do not reach the service that is active here, if it has lasted; all: at none of its addresses.

@@ -92,7 +92,9 @@ func TestAFailedPingOnlyAsksForABetterNode(t *testing.T) {
 			r.wantHealth("unready")
 			r.result("port", agent.StateOK)
 			r.wantLeaveAfter(2*time.Second, false) // the standby may be about to fail too
-			r.wantLeaveAfter(time.Second, name == "moves")
+			if r.wantLeaveAfter(time.Second, name == "moves"); name == "moves" && !r.health.PingFails {
+				t.Error("the active node does not report its failed ping")
+			}
 			ignored := ignoredFailures{"gateway": time.Now()}
 			ignored.report(r.Runner)
 			r.wantAlarm(alarm.CheckFailed, true)
@@ -124,6 +126,20 @@ func TestANodeIsReadyOnlyWhileItReachesTheGateway(t *testing.T) {
 			r.want("")
 		})
 	}
+}
+
+func TestAStandbyReportsAFailedPingOnlyIfNothingElseIsWrong(t *testing.T) {
+	withRig(t, "", func(r *rig) {
+		r.trace()
+		r.useChecks(gatewayCheck, cluster.CheckSpec{Name: "array", Kind: "raid"})
+		for _, array := range []agent.State{agent.StateOK, agent.StateFailed} {
+			r.result("array", array)
+			r.result("gateway", agent.StateFailed)
+			if r.wantHealth("failed"); r.health.PingFails != (array == agent.StateOK) {
+				t.Errorf("the array is %s, and the health is %+v", array, r.health)
+			}
+		}
+	})
 }
 
 func TestOneLostPingAfterAChangeOfRoleDoesNotDisqualifyANode(t *testing.T) {

@@ -91,7 +91,7 @@ func outageOf(self string, c *snapshot.Detail, view *plan.View, s *state.Service
 	d, holder := view.Decide(f), f.Reports[s.Lock.Holder.Node]
 	failedThere := holder.Serving && holder.Unhealthy && !f.Released
 	switch {
-	case failedThere && !s.Lock.Held && view.Spent(f) && slices.Contains(st.NodesWithoutPage(s), o.next): // a failover would not help
+	case failedThere && !s.Lock.Held && view.Spent(f) && next != nil && (f.StartFailed.Has(next.No) || slices.Contains(st.NodesWithoutPage(s), o.next)): // a failover would not help
 	case s.Lock.Held, failedThere && next != nil && view.Spent(f) && !look.Moving && !f.Paused && !view.NeedsApproval(f) && !f.Stale(next.No):
 		o.unblockWith("Reset the failover limit", api.OpService.Command(api.ServiceRequest{Action: api.ActionClear, Service: s.Name}))
 	case look.Unfenced != "":

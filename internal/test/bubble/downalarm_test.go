@@ -59,3 +59,20 @@ func TestAResetOfTheFailoverLimitIsNoRemedyForAPageThatBothNodesLack(t *testing.
 		}
 	})
 }
+
+func TestAResetOfTheFailoverLimitIsNoRemedyForAProgramThatStartsNowhere(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b := startCheckedDB(w, pageCheck+"on_failure { restarts = 0 }")
+		failWhen(w, "page", func(bubble.Call) bool { return true })
+		time.Sleep(40 * time.Second)
+		for range 20 {
+			for _, m := range []*bubble.Machine{a, b} {
+				if db := m.Service("db"); db.Remedy != nil {
+					w.Fatalf("the remedy on %s is %+v", m.Name, db.Remedy)
+				}
+			}
+			time.Sleep(500 * time.Millisecond)
+		}
+		mentions(w, a.Service("db").ProtectionReasons, api.ReasonHeld)
+	})
+}

@@ -183,3 +183,27 @@ func TestEachApprovalMovesAServiceWithoutItsPage(t *testing.T) {
 		}
 	})
 }
+
+func TestAServiceThatHasRecoveredStaysWhenAStandbyReturns(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		var missingOn atomic.Value
+		all, _ := startWithPage(w, "abw", &missingOn)
+		w.Isolate(all[1])
+		time.Sleep(5 * time.Second)
+		missingOn.Store("a")
+		time.Sleep(40 * time.Second) // the pause between retries has grown to its limit
+		for range 8 {                // one of these moments is just after a retry
+			missingOn.Store("")
+			time.Sleep(2 * time.Second)
+			w.Heal()
+			time.Sleep(3 * time.Second)
+			if on := w.RunsOn("db"); on != "a" || len(w.Calls("start")) != 1 {
+				w.Fatalf("db runs on %q after %d starts, want it undisturbed on a", on, len(w.Calls("start")))
+			}
+			w.Isolate(all[1])
+			time.Sleep(3 * time.Second)
+			missingOn.Store("a")
+			time.Sleep(5 * time.Second)
+		}
+	})
+}
