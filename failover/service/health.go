@@ -263,6 +263,9 @@ func (s *Runner) onProcess(e supervise.Event) {
 			return
 		}
 		log.Warn("a process will not be restarted", "why", e.Reason, "then", e.Then)
+		s.mu.Lock()
+		s.health.byCheck = false // a check that passes again does not bring the process back
+		s.mu.Unlock()
 		s.noteFailureAs(e.Role, fmt.Sprintf("process %s: %s%s", e.Process, e.Reason, lastWords(&e)), e.Then)
 	case supervise.Exited, supervise.Restarting, supervise.StopKilled, supervise.Failed:
 		if (e.Kind == supervise.Restarting || e.Kind == supervise.Failed) && e.Role == s.role() {

@@ -30,3 +30,25 @@ func TestAnIgnoredCheckDoesNotShortenAStop(t *testing.T) {
 		}
 	})
 }
+
+func TestAPassingCheckDoesNotCancelTheRetryOfAnExitedProcess(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b := startCheckedDB(w, pageCheck+"on_failure { restarts = 0 }")
+		var failing atomic.Bool
+		failWhen(w, "page", func(bubble.Call) bool { return failing.Load() })
+		w.Kill(b)
+		time.Sleep(5 * time.Second)
+		failing.Store(true)
+		time.Sleep(60 * time.Second) // the pause between retries has grown
+		starts := len(w.Calls("start"))
+		w.Until("db is retried", func() bool { return len(w.Calls("start")) > starts })
+		time.Sleep(4500 * time.Millisecond) // it has been given up again
+		a.Crash("db")
+		failing.Store(false)
+		starts = len(w.Calls("start"))
+		time.Sleep(2 * time.Minute)
+		if w.RunsOn("db") != "a" || len(w.Calls("start")) == starts {
+			w.Errorf("db runs on %q after %d further starts, and its state is %s", w.RunsOn("db"), len(w.Calls("start"))-starts, a.Service("db").State)
+		}
+	})
+}
