@@ -497,7 +497,7 @@ func (c *Core) ownReport(v *service) plan.Report {
 	r.Serving, r.Epoch = c.tenure(v), v.holder.Epoch
 	r.NoTicket = c.ticketOf(v).Holds() && c.now >= c.ticketDeadline(v)
 	if !r.Serving && v.data.replicas[c.self].Failed != "" || v.side.barred != "" {
-		r.Ready, r.Unhealthy = false, true
+		r.Ready, r.Unhealthy, r.PingFails = false, true, false
 	}
 	c.reportReplica(v, &r)
 	r.WasReady = !r.Ready && c.wasReady(v)

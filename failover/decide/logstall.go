@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/ticket"
 )
 
 // LogStalled reports the beginning or the end of a stall of this node's Raft log. Its commands may still commit, but it cannot apply them.
@@ -65,7 +66,7 @@ func (c *Core) isLeaderless() bool {
 // yieldsTicket reports whether this node should let the ticket of a service's group expire. Without a leader, a member of the group
 // that is down cannot fail over within the site, so only the other site can help. The ticket is renewed again if it recovers in time.
 func (c *Core) yieldsTicket(v *service) bool {
-	if other := v.sites.Site; !c.isLeaderless() || !other.Lately(c.now) || other.Unable != "" {
+	if other := v.sites.Site; !c.isLeaderless() || c.ticketOf(v).Mode != ticket.Automatic || !other.Lately(c.now) || other.Unable != "" {
 		return false
 	}
 	return c.needsFailover(v) || slices.ContainsFunc(c.group(v).siblings, c.needsFailover)
@@ -76,8 +77,10 @@ func (c *Core) needsFailover(v *service) bool {
 	l := &c.rec(v).Lock
 	if holder := l.Holder.Node; holder != c.self {
 		r := c.facts(v).Reports[holder]
-		return c.age(holder) >= c.timing.Kick || !r.Serving || r.Unhealthy
+		return c.age(holder) >= c.timing.Kick || !r.Serving || r.Unhealthy && !c.servesGroup(v)
 	}
 	isLost := func(n cluster.MemberNo) bool { return c.lost(v, n) != "" }
-	return !v.holder.Renews() || v.gaveUp != "" || v.data.outlastsHang || l.Data && slices.ContainsFunc(l.InSync.Without(c.self).List(), isLost)
+	blocked := v.data.outlastsHang || l.Data && v.data.alone == 0 && slices.ContainsFunc(l.InSync.Without(c.self).List(), isLost)
+	failed := v.gaveUp != "" || v.retrying != "" || v.leave != "" && v.report.Unhealthy
+	return !v.holder.Renews() || failed || blocked
 }
