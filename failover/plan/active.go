@@ -144,7 +144,7 @@ func (v *View) Switchover(s *Service, to string) (*Member, *Refusal) {
 	case self != nil && to == self.Name:
 		return no(to+" is already the active node", "no action is needed; see hanode status")
 	case self != nil && s.Spec != nil && s.Lock.Data && s.Lock.InSync.Without(v.Self) == 0 && !slices.Contains(s.Spec.Nodes, self.Name):
-		return no(self.Name+" is not in the nodes of the service, so it does not replicate to them", "add "+self.Name+" to nodes again, and remove it when another node is in sync")
+		return no(self.Name+" is not in the nodes of the service, so it does not replicate to them", "add "+self.Name+" to nodes again. When another node is in sync, repeat the switchover, and then remove "+self.Name)
 	case v.Leaderless:
 		return no("the cluster has no leader, so no other node could be promoted", "look for stalled state disks and blocked connections in hanode alarm list")
 	}

@@ -14,3 +14,11 @@ func TestAProblemWithoutALocationStartsWithItsSeverity(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+func TestOnlyAWorkingServiceIsOfferedAResetOfItsFailoverLimit(t *testing.T) {
+	for state, offered := range map[string]bool{api.StateActive: true, api.StateFailed: false} {
+		if text := reasonText(api.ReasonHeld, &api.Service{Name: "db", State: state}); strings.Contains(text, "service clear") != offered {
+			t.Errorf("%s: %s", state, text)
+		}
+	}
+}

@@ -510,6 +510,9 @@ func reasonText(r string, v *api.Service) string {
 	case api.ReasonPaused:
 		return "paused: automatic actions are disabled"
 	case api.ReasonHeld:
+		if v.State == api.StateFailed { // the remedy has the command, if a reset can help
+			return "held: failover limit reached, so further failovers are delayed"
+		}
 		if v.State != api.StateHeld {
 			return "held: failover limit reached. To reset it, run hanode service clear " + v.Name
 		}

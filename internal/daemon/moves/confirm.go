@@ -50,8 +50,11 @@ func (c *Change) caveats(ctx context.Context) []string {
 			notes = append(notes, name+" replicates its own data, so hanode cannot confirm that its last writes reached the new node")
 		}
 		if s := c.m.state().ServiceByName(name); c.spec != nil && s != nil && (s.Stopped || s.Lock.Ticket.Elsewhere()) {
-			notes = append(notes, fmt.Sprintf("%s was stopped or moved to another site before it was confirmed to be healthy with the new spec. "+
-				"If it fails to start, run hanode spec revert %d", name, c.Version-1))
+			event, remedy := "was stopped", fmt.Sprintf("run hanode spec revert %d", c.Version-1)
+			if !s.Stopped { // each site numbers its own versions
+				event, remedy = "moved to site "+s.Lock.Ticket.Other, "find the previous version with hanode spec log at that site, and run hanode spec revert there"
+			}
+			notes = append(notes, fmt.Sprintf("%s %s before it was confirmed to be healthy with the new spec. If it fails to start, %s", name, event, remedy))
 		}
 		if c.spec != nil && c.spec.restarts(name) {
 			notes = append(notes, RestartLoss(c.spec.old.Service(name))...)
