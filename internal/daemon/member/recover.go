@@ -15,6 +15,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/raft"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/base/pki"
 )
 
@@ -24,8 +25,8 @@ const (
 	recoverDir  = "recover"
 )
 
-// recoverMiB is the space for the new cluster's identity and its first snapshot.
-const recoverMiB = 16
+// recoverSpace is needed for the new cluster's identity and its first snapshot.
+const recoverSpace = 16 << 20
 
 // RecoverOrder forks the cluster to one member whose quorum is lost for good. Whoever gives it has made sure of that, and that no other member runs.
 type RecoverOrder struct {
@@ -41,8 +42,8 @@ type RecoverOrder struct {
 func (d *Dir) OrderRecover(off []string, who, reason string) (string, error) {
 	// The daemon cannot start until the recovery has completed, so a full disk would turn the request into an outage.
 	var fs unix.Statfs_t
-	if unix.Statfs(d.Path, &fs) == nil && fs.Blocks > 0 && fs.Bfree*uint64(fs.Bsize) < recoverMiB<<20 {
-		return "", fmt.Errorf("the recovery needs %d MiB of free space in %s. Free up space, then run the command again", recoverMiB, d.Path)
+	if unix.Statfs(d.Path, &fs) == nil && fs.Blocks > 0 && fs.Bfree*uint64(fs.Bsize) < recoverSpace {
+		return "", fmt.Errorf("the recovery needs %s of free space in %s. Free up space, then run the command again", human.Bytes(recoverSpace), d.Path)
 	}
 	o := RecoverOrder{ClusterID: pki.NewClusterID(), Off: off, Who: who, Reason: reason, At: time.Now().UnixMilli(), GossipKey: newGossipKey()}
 	return o.ClusterID, writeJSON(filepath.Join(d.Path, recoverFile), o)

@@ -295,7 +295,7 @@ func (b *Handlers) volumeOrder(ctx context.Context, r *api.VolumeRequest, d *sta
 		return api.Errorf(api.CodeUsage, "unknown volume action %q", r.Action)
 	}
 	if k.Off && (r.Action == api.VolumeResync || r.Action == api.VolumeReplace) {
-		out.Text = append(out.Text, "the replica is disconnected, so the copy begins only after hanode volume connect "+name+" --node "+d.Self)
+		out.Text = append(out.Text, "the replica is disconnected, so its resync begins only after hanode volume connect "+name+" --node "+d.Self)
 	}
 	if r.Plan {
 		return nil
