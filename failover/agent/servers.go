@@ -23,6 +23,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/remedy"
+	"github.com/hanode/hanode/internal/base/sockets"
 )
 
 // NeedsVIP applies remedy.NeedsVIP to the addresses of this node.
@@ -44,6 +45,9 @@ func pingHost(ctx context.Context, target string) (string, error) {
 		return "", errors.New(err.Error()) // a fault of the network, which is what a ping tests
 	}
 	addr := addrs[0].Unmap()
+	if n, ok := sockets.Simulated().(sockets.Pinger); ok {
+		return "", n.Ping(ctx, addr)
+	}
 	network, from, echo, reply, proto := "ip4:icmp", "0.0.0.0", icmp.Type(ipv4.ICMPTypeEcho), icmp.Type(ipv4.ICMPTypeEchoReply), 1
 	if addr.Is6() {
 		network, from, echo, reply, proto = "ip6:ipv6-icmp", "::", ipv6.ICMPTypeEchoRequest, ipv6.ICMPTypeEchoReply, 58

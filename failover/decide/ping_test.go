@@ -3,6 +3,8 @@ package decide
 import (
 	"testing"
 	"time"
+
+	"github.com/hanode/hanode/cluster"
 )
 
 func TestAFailedPingTravelsInHeartbeats(t *testing.T) {
@@ -14,5 +16,20 @@ func TestAFailedPingTravelsInHeartbeats(t *testing.T) {
 	k.step(Received{From: b, Frame: &Beat{Inc: 1, Heard: []Heard{{No: a}}, Reports: []Report{{Service: 1, Unhealthy: true, PingFails: true}}}})
 	if r := k.c.facts(k.c.find(1)).Reports[b]; !r.PingFails {
 		t.Errorf("the report of b is %+v", r)
+	}
+}
+
+func TestAFailedReplicaIsNotExcusedAsAFailedPing(t *testing.T) {
+	k := newBench(t, b)
+	k.step(Health{Service: 1, Standby: true, Unhealthy: true, PingFails: true})
+	v := k.c.find(1)
+	if r := k.c.ownReport(v); !r.PingFails {
+		t.Fatalf("with a good replica, the report is %+v", r)
+	}
+	var failed replica
+	failed.Failed = "disk full"
+	v.data.replicas = map[cluster.MemberNo]replica{b: failed}
+	if r := k.c.ownReport(v); r.PingFails || !r.Unhealthy {
+		t.Errorf("with a failed replica, the report is %+v", r)
 	}
 }

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -39,7 +40,7 @@ func (v *View) Leave(s *Service, a Active) (to *Member, kind, why string) {
 	case s.Approved && v.StaleSuccessor(s) != nil:
 		return v.StaleSuccessor(s), "failover", orElse(a.GaveUp, "the service has failed")
 	case a.GaveUp != "" && v.asks(s) == "" && s.FailingFor >= v.RetryAfter(s):
-		to := v.other(s.unstuck())
+		to := v.otherAfterFailure(s.unstuck())
 		if to == nil {
 			return nil, "", ""
 		}
@@ -99,12 +100,26 @@ func (s *Service) unstuck() *Service {
 
 // other is the best node beside the active that can take the service now.
 func (v *View) other(s *Service) *Member {
+	return v.bestOther(s, func(cluster.MemberNo) bool { return true })
+}
+
+// otherAfterFailure prefers a node that only fails a ping to one on which the start is expected to fail. Otherwise the service
+// would alternate between nodes on which it cannot start.
+func (v *View) otherAfterFailure(s *Service) *Member {
+	best := v.other(s)
+	if best == nil || s.pastFailure(best.No) == "" {
+		return best
+	}
+	return cmp.Or(v.bestOther(s, func(n cluster.MemberNo) bool { return s.Reports[n].PingFails && s.pastFailure(n) == "" }), best)
+}
+
+func (v *View) bestOther(s *Service, eligible func(cluster.MemberNo) bool) *Member {
 	var best *Member
 	bestRank := -1
 	for i, name := range s.Spec.Nodes {
 		m := v.byName(name)
 		why, rank := v.score(s, m, name, i)
-		if why != "" || m.No == v.Self || s.unhealthy(m.No) {
+		if why != "" || m.No == v.Self || s.unhealthy(m.No) || !eligible(m.No) {
 			continue
 		}
 		if rank > bestRank {

@@ -18,6 +18,11 @@ type Network interface {
 	ListenDatagrams(address netip.AddrPort) (Datagrams, error)
 }
 
+// Pinger is a Network that also replaces ICMP echo requests.
+type Pinger interface {
+	Ping(ctx context.Context, to netip.Addr) error
+}
+
 // Datagrams replaces a UDP socket.
 type Datagrams interface {
 	Send(b []byte, to netip.AddrPort)

@@ -3,7 +3,7 @@
 // The daemon is the real one: node.Node with its API, Raft, links and TLS, runners, sites, tickets, volume servers and
 // recorders. Only the machine is replaced: sockets, processes, cgroups, the gate, the virtual IPs and the kernel's side
 // of FUSE. There is no guard, systemd or memory region. Specs may use only checks and alerts that run a program, checks
-// of ServeHTTP, and only virtual IPs on the interface lo.
+// of ServeHTTP and pings of the Gateway, and only virtual IPs on the interface lo.
 //
 // A test needs root only if its spec has a volume, because replicas use trusted extended attributes.
 //

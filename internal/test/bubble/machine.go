@@ -49,13 +49,14 @@ type Machine struct {
 	err                 error // valid when exited is closed
 
 	// The fakes, under w.mu.
-	broken    map[string]bool // by service
-	gateDoubt string
-	logDelay  time.Duration
-	linkDown  bool
-	addresses []vip.Address
-	claimed   map[cluster.ServiceNo]bool
-	gateUntil map[cluster.ServiceNo]cluster.Instant
+	broken      map[string]bool // by service
+	gateDoubt   string
+	logDelay    time.Duration
+	linkDown    bool
+	gatewayLost bool
+	addresses   []vip.Address
+	claimed     map[cluster.ServiceNo]bool
+	gateUntil   map[cluster.ServiceNo]cluster.Instant
 }
 
 func roleOf(name string) cluster.Role {

@@ -90,7 +90,7 @@ func (c pageCase) play(w *bubble.World) {
 			}
 			time.Sleep(15 * time.Second)
 		}
-		c.inject(w, all)
+		injectFault(w, c.fault)
 	}
 	time.Sleep(45 * time.Second)
 	settled, on := starts(), w.RunsOn("db")
@@ -113,12 +113,14 @@ func (c pageCase) play(w *bubble.World) {
 	}
 }
 
-func (c pageCase) inject(w *bubble.World, all []*bubble.Machine) {
-	if c.fault == "network" {
+// injectFault interrupts the network, or the power of the member with this name, for 3 s.
+func injectFault(w *bubble.World, fault string) {
+	if fault == "network" {
 		interruptNetwork(w, 3*time.Second)
 		return
 	}
-	m := all[slices.IndexFunc(all, func(m *bubble.Machine) bool { return m.Name == c.fault })]
+	all := w.Machines()
+	m := all[slices.IndexFunc(all, func(m *bubble.Machine) bool { return m.Name == fault })]
 	w.Kill(m)
 	time.Sleep(3 * time.Second)
 	m.Start()

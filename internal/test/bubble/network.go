@@ -51,6 +51,22 @@ func (w *World) BlockConnections(from, to *Machine) (unblock func()) {
 	return func() { w.net.change(func() { delete(w.net.noConnect, pair) }) }
 }
 
+// Gateway is the only address that responds to a ping.
+const Gateway = "127.2.0.1"
+
+// SetGateway sets whether this machine reaches the Gateway. Partitions between machines do not affect that.
+func (m *Machine) SetGateway(reachable bool) { m.w.locked(func() { m.gatewayLost = !reachable }) }
+
+// Ping implements sockets.Pinger.
+func (n *network) Ping(ctx context.Context, to netip.Addr) error {
+	m, lost := machineOf(ctx), false
+	if m.w.locked(func() { lost = m.gatewayLost }); lost || to.String() != Gateway {
+		<-ctx.Done()
+		return os.ErrDeadlineExceeded
+	}
+	return nil
+}
+
 // passes requires mu.
 func (n *network) passes(from, to host) bool {
 	return !to.IsValid() || !n.off[from] && !n.off[to] && !n.cut[[2]host{from, to}]
