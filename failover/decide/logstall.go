@@ -77,7 +77,7 @@ func (c *Core) needsFailover(v *service) bool {
 	l := &c.rec(v).Lock
 	if holder := l.Holder.Node; holder != c.self {
 		r := c.facts(v).Reports[holder]
-		return c.age(holder) >= c.timing.Kick || !r.Serving || r.Unhealthy && !c.servesGroup(v)
+		return c.age(holder) >= c.timing.Kick || !r.Serving || r.NoTicket || r.Unhealthy && !c.servesGroup(v)
 	}
 	isLost := func(n cluster.MemberNo) bool { return c.lost(v, n) != "" }
 	blocked := v.data.outlastsHang || l.Data && v.data.alone == 0 && slices.ContainsFunc(l.InSync.Without(c.self).List(), isLost)

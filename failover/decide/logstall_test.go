@@ -1,9 +1,11 @@
 package decide
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/ticket"
 )
 
 func TestALeaderCountsOnlyIfItDoesNotDenyIt(t *testing.T) {
@@ -37,5 +39,33 @@ func TestAHungDiskCausesAFailoverOnlyWhenThereIsALeader(t *testing.T) {
 	}
 	if k.step(Leadership{Leader: a, Mine: true}); find[Close](k.step(hung)) == nil {
 		t.Error("the service stayed although the cluster has a leader again")
+	}
+}
+
+func TestATicketIsYieldedOnlyIfThatCanHelp(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*bench, *service)
+		yields bool
+	}{
+		"the standby is lost":   {func(*bench, *service) {}, true},
+		"manual mode":           {func(k *bench, _ *service) { k.record().Mode = ticket.Manual }, false},
+		"other site unable":     {func(_ *bench, v *service) { v.sites.Site.Unable = "drained" }, false},
+		"it continues alone":    {func(_ *bench, v *service) { v.data.alone = 1 }, false},
+		"the site has a leader": {func(k *bench, _ *service) { k.c.leader, k.c.leads = a, true }, false},
+	} {
+		k := dataBench(t).share()
+		v := k.c.find(1)
+		k.step(Leadership{Leader: a, Mine: true})
+		k.pass(electionTime, b, w)
+		k.step(Leadership{})
+		k.pass(2*electionTime, w)
+		k.record().Mode, v.sites.Site.At = ticket.Automatic, k.now
+		if c.change(k, v); k.c.yieldsTicket(v) != c.yields {
+			t.Errorf("%s: want yields = %t", name, c.yields)
+		}
+		v.sites.Permit = ticket.Permit{Until: k.now}
+		if closed := find[Close](k.step(Tick{})); c.yields && (closed == nil || !strings.Contains(closed.Why, "without a leader")) {
+			t.Errorf("%s: at the end of the ticket, the action is %+v", name, closed)
+		}
 	}
 }

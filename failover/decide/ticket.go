@@ -209,6 +209,8 @@ func (c *Core) keepToTicket(v *service) {
 		c.end(v, r.Other+" has taken over the service", false)
 	case c.lostSibling(v) != "":
 		c.end(v, r.Other+" has taken over "+c.lostSibling(v)+", which is in the same group", false)
+	case c.now >= c.ticketDeadline(v) && c.yieldsTicket(v):
+		c.end(v, "this site cannot fail over without a leader, so it leaves the service to "+r.Other, false)
 	case c.now >= c.ticketDeadline(v):
 		c.end(v, "neither the arbiter nor "+r.Other+" responded within site_timeout", false)
 	case v.holder.Epoch < ticket.InTerm(v.holder.Epoch, r.Term): // T3

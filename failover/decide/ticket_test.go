@@ -21,7 +21,7 @@ func (k *bench) share() *bench {
 	if err != nil {
 		k.t.Fatal(err)
 	}
-	if acts := k.apply(&state.Command{SpecApply: &state.SpecApply{Base: 1, Compiled: compiled}}); find[Close](acts) != nil {
+	if acts := k.apply(&state.Command{SpecApply: &state.SpecApply{Base: k.c.st.Spec.N, Compiled: compiled}}); find[Close](acts) != nil {
 		k.t.Fatal("a second site ends the tenure")
 	}
 	return k
