@@ -99,6 +99,12 @@ type DivergentSet struct {
 // Usable reports whether the replica is known to have data that can be promoted.
 func (r *Replica) Usable() bool { return r.Reachable && r.HasData && (r.Consistent || r.Preserved) }
 
+// IsPinnedWithStandby reports whether the action affects this active replica of a pinned service, but not a standby that is still in sync.
+// A switchover then makes the action safe.
+func (r *Replica) IsPinnedWithStandby(act *Action) bool {
+	return slices.Contains(act.Nodes, r.Node) && slices.ContainsFunc(r.WaitsFor, func(n string) bool { return !slices.Contains(act.Nodes, n) })
+}
+
 // Find returns the replica on a node, or nil.
 func (inv *Inventory) Find(node string) *Replica {
 	if i := slices.IndexFunc(inv.Replicas, func(r Replica) bool { return r.Node == node }); i >= 0 {

@@ -30,6 +30,8 @@ func (s *assessment) sentence() string {
 	for _, r := range s.uncovered {
 		if r.Distrusted != "" {
 			parts = append(parts, fmt.Sprintf("the replica on %s is damaged and may have writes of %s that no other replica has", r.Node, a.Service))
+		} else if r.IsPinnedWithStandby(s.act) {
+			parts = append(parts, fmt.Sprintf("%s is pinned to %s, which may continue without its standby at any time", a.Service, r.Node))
 		} else if r.Reachable {
 			parts = append(parts, fmt.Sprintf("%s is writing to %s and no remaining replica is in sync", r.Node, a.Service))
 		} else {

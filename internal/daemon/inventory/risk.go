@@ -71,7 +71,7 @@ func (g *Guard) Assess(inv loss.Inventory, action loss.Action) loss.Answer {
 	a := loss.Assess(inv, action)
 	g.Answers = append(g.Answers, a)
 	if !a.Safe() && slices.ContainsFunc(inv.Replicas, func(r loss.Replica) bool { return !slices.Contains(action.Nodes, r.Node) }) {
-		g.Remedies = append(g.Remedies, remediesFor(&inv, &a)...)
+		g.Remedies = append(g.Remedies, remediesFor(&inv, &action, &a)...)
 	} else if !a.Safe() {
 		g.Remedies = append(g.Remedies, fmt.Sprintf("add another node to %s (hanode spec edit) and wait until it is in sync", a.Service))
 	}
@@ -79,7 +79,7 @@ func (g *Guard) Assess(inv loss.Inventory, action loss.Action) loss.Answer {
 }
 
 // remediesFor says how the data at risk gets to a remaining replica.
-func remediesFor(inv *loss.Inventory, a *loss.Answer) (steps []string) {
+func remediesFor(inv *loss.Inventory, action *loss.Action, a *loss.Answer) (steps []string) {
 	var missing []string
 	for _, node := range a.Unexamined {
 		if !inv.Find(node).Reachable {
@@ -99,6 +99,8 @@ func remediesFor(inv *loss.Inventory, a *loss.Answer) (steps []string) {
 		steps = append(steps, fmt.Sprintf("start the service and let another replica catch up (hanode service start %s, then hanode wait %[1]s --for in-sync)", a.Service))
 	case slices.ContainsFunc(a.Losses, func(l loss.Loss) bool { return l.Node != inv.Replicas[active].Node }):
 		steps = append(steps, "find out why a replica is not replicating from the active node (hanode volume status "+a.Service+", hanode site status)")
+	case inv.Replicas[active].IsPinnedWithStandby(action):
+		steps = append(steps, "move the service first (hanode switchover "+a.Service+")")
 	default:
 		steps = append(steps, fmt.Sprintf("let another replica catch up (hanode wait %s --for in-sync; in mode async, hanode service stop %[1]s)", a.Service))
 	}

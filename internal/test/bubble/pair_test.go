@@ -309,3 +309,20 @@ func TestAServiceOnAnUnreachablePinnedNodeKeepsItsAddress(t *testing.T) {
 		mentions(w, err, "may still be running it with the old spec")
 	})
 }
+
+func TestThePinnedNodeOfAServiceIsUnlistedAfterASwitchover(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b := startPair(w, "")
+		w.Must(b.WriteFile("$DIR/db/f", "written on b"))
+		awaitBothInSync(b)
+		onlyA := strings.Replace(dbSpec(withVolume, ""), `["a", "b"]`, `["a"]`, 1)
+		_, err := bubble.Try(a, api.OpApply, api.ApplyRequest{Text: w.Spec(onlyA)})
+		mentions(w, err, "db is pinned to b")
+		if do := api.AsError(err).Do; !strings.Contains(do, "hanode switchover db") {
+			w.Errorf("the remedy is %q", do)
+		}
+		bubble.Do(a, api.OpSwitchover, api.MoveRequest{Service: "db"})
+		a.Apply(onlyA)
+		wantFile(w, a, "written on b")
+	})
+}
