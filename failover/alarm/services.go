@@ -168,11 +168,11 @@ var (
 
 	CheckNotRun = declare(Kind{Code: "check-not-run", Severity: Warn, Ends: WithService,
 		Text: "check {object} on {node} was {output}",
-		Remedy: "fix the check or its arguments, because it may miss a failure until then; hanode check run {object} " +
-			"tests it",
+		Remedy: "if the server refuses other clients too, fix the server. Otherwise fix the check, and test it with hanode check run {object}. " +
+			"It may miss a failure until then",
 		Section: ServiceSection,
 		Meaning: "A check cannot run, or the server refuses it, so it may miss a failure.",
-		Action:  "Fix the check, and test it with `hanode check run`."})
+		Action:  "Fix the server if it refuses other clients too. Otherwise fix the check, and test it with `hanode check run`."})
 	CheckRefused = variant(CheckNotRun,
 		"check {object} on {node} was {output}",
 		"the server is running, but may refuse clients too: fix the cause in the message, such as its certificate or a login rule; hanode check run {object} tests it")

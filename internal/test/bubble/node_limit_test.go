@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/test/bubble"
 )
@@ -140,5 +141,16 @@ func TestAServiceThatStaysDownAtTheLimitIsRetriedWithGrowingPauses(t *testing.T)
 			m.Repair("db")
 			time.Sleep(5 * time.Second)
 		}
+	})
+}
+
+func TestTheRemedyAtTheLimitBeginsWithTheCauseOfTheFailure(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b := startAtLimit(w, "")
+		b.Break("db")
+		awaitAlarm(w, b, alarm.Down, "")
+		mentions(w, a.Service("db").Remedy, "hanode service logs db", "does not affect a", "service clear db")
+		bubble.Do(a, api.OpService, api.ServiceRequest{Service: "db", Action: api.ActionClear})
+		wantActiveWithin(w, "a", 10*time.Second)
 	})
 }
