@@ -39,6 +39,8 @@ type Answer struct {
 	// Unable is why the answering node would not take over automatically. It is empty if the node
 	// would, and if it runs a version that does not say.
 	Unable string `json:"unable,omitempty"`
+	// CannotUseVote is set while the answering node does not reach the arbiter, or cannot write to its log. Unlike Unable, it does not change the mode.
+	CannotUseVote bool `json:"cannot_use_vote,omitempty"`
 	// Members identifies the service's group, as the answering node's log has it.
 	Members Membership `json:"members,omitempty"`
 	// Run is the answering run. Only the first answer of a message has it.

@@ -135,6 +135,7 @@ type service struct {
 	rewind    rewinding
 	group     grouping
 
+	noClients   bool // see Health
 	startFailed FailedStart
 	retrying    string // see Health
 

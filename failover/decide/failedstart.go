@@ -21,13 +21,21 @@ func (c *Core) startFailedOn(service string) cluster.MemberSet {
 	return c.failedStarts[service]
 }
 
+// failedToStart reports whether this node has a failed start to record. The confirmation of a planned move records its own failures.
+func (c *Core) failedToStart(v *service, s *state.Service) bool {
+	if v.startFailed.Why == "" || v.cleared {
+		return false
+	}
+	d := c.st.Decision(s.LastMove)
+	return d != nil && (d.Kind == "failover" || d.Kind == "start")
+}
+
 // recordFailedStart is called as a service leaves this node, which then looks healthy again if it is a cold standby.
-// The confirmation of a planned move records its own failures.
 func (c *Core) recordFailedStart(v *service, s *state.Service) {
-	d, self := c.st.Decision(s.LastMove), c.st.MemberName(c.self)
-	if v.startFailed.Why == "" || v.cleared || d == nil || d.Kind != "failover" && d.Kind != "start" {
+	if !c.failedToStart(v, s) {
 		return
 	}
+	self := c.st.MemberName(c.self)
 	if cmd := c.st.StartTest(v.startFailed.Spec, self, false, fmt.Sprintf("%s failed to start on %s: %s", s.Name, self, v.startFailed.Why)); cmd != nil {
 		c.tell(cmd)
 	}

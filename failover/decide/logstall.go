@@ -66,10 +66,18 @@ func (c *Core) isLeaderless() bool {
 // yieldsTicket reports whether this node should let the ticket of a service's group expire. Without a leader, a member of the group
 // that is down cannot fail over within the site, so only the other site can help. The ticket is renewed again if it recovers in time.
 func (c *Core) yieldsTicket(v *service) bool {
-	if other := v.sites.Site; !c.isLeaderless() || c.ticketOf(v).Mode != ticket.Automatic || !other.Lately(c.now) || other.Unable != "" {
+	if other := v.sites.Site; !c.isLeaderless() || !other.Lately(c.now) || other.Unable != "" || other.CannotUseVote {
 		return false
 	}
-	return c.needsFailover(v) || slices.ContainsFunc(c.group(v).siblings, c.needsFailover)
+	members := append([]*service{v}, c.group(v).siblings...)
+	isManual := func(o *service) bool { return c.ticketOf(o).Mode != ticket.Automatic }
+	mayFailOver := func(o *service) bool { return c.needsFailover(o) && !c.view().NeedsApproval(c.facts(o)) }
+	return !slices.ContainsFunc(members, isManual) && slices.ContainsFunc(members, mayFailOver)
+}
+
+// cannotUseVote reports whether this node could not get the arbiter's vote for a service now, or could not commit the takeover.
+func (c *Core) cannotUseVote(v *service) bool {
+	return c.ticketOf(v).Elsewhere() && c.ticketOf(v).Arbiter != "" && (!v.sites.Arbiter.Lately(c.now) || c.logStalled || c.isLeaderless())
 }
 
 // needsFailover reports whether a service is down, or its writes are blocked. Only its active node knows whether the policy ignores a failure.
@@ -81,6 +89,6 @@ func (c *Core) needsFailover(v *service) bool {
 	}
 	isLost := func(n cluster.MemberNo) bool { return c.lost(v, n) != "" }
 	blocked := v.data.outlastsHang || l.Data && v.data.alone == 0 && slices.ContainsFunc(l.InSync.Without(c.self).List(), isLost)
-	failed := v.gaveUp != "" || v.retrying != "" || v.leave != "" && v.report.Unhealthy
+	failed := v.gaveUp != "" || v.retrying != "" || v.noClients
 	return !v.holder.Renews() || failed || blocked
 }

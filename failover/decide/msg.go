@@ -420,6 +420,7 @@ type Health struct {
 	MissingPage  bool   // it was given up only because its checks ask for something that the server does not have
 
 	PingFails bool // see plan.Report
+	NoClients bool // with Leave: none of its addresses can be reached
 	Up        bool // the active service is ready now, even if not for long enough to count as healthy
 }
 

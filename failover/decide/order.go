@@ -293,9 +293,9 @@ func (c *Core) tendOrder(v *service) {
 	v.nextLook = c.now.Add(lookEvery)
 	view := c.view()
 	c.neighbours(view)
-	a := plan.Active{GaveUp: v.gaveUp, Unreached: v.leave, Heard: map[cluster.MemberNo]time.Duration{}}
-	if v.again > 0 && a.Unreached == "" { // it was restarted only because no other node could take over
-		a.Unreached = v.retrying
+	a := plan.Active{GaveUp: v.gaveUp, Unreached: v.leave, NoClients: v.noClients, NeverRan: c.failedToStart(v, s), Heard: map[cluster.MemberNo]time.Duration{}}
+	if v.again > 0 {
+		a.Retrying = v.retrying
 	}
 	for n := range c.peers {
 		if p := &c.peers[n]; p.since != 0 {

@@ -139,7 +139,7 @@ func (c *Core) Reply(site string, q ticket.Question) (ticket.Answer, *state.Comm
 	a, cmd := r.Answer(q, ticket.Run(c.me()))
 	a.Unable = c.WhyNoTakeover(q.Service)
 	if v := c.ticketed(q.Service); v != nil {
-		a.Members = c.group(v).agreement.Members()
+		a.Members, a.CannotUseVote = c.group(v).agreement.Members(), c.cannotUseVote(v)
 	}
 	if cmd.Op == ticket.Nothing {
 		return a, nil

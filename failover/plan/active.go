@@ -28,6 +28,9 @@ func (r *Refusal) Error() string { return r.What + ": " + r.Why + "; " + r.Do }
 type Active struct {
 	GaveUp    string                             // the processes or checks have failed for good; the text says how
 	Unreached string                             // it runs, and its clients do not reach it here; the text says why
+	NoClients bool                               // none of them reaches it
+	Retrying  string                             // it has failed, and is being restarted only because no other node could take over
+	NeverRan  bool                               // it has not worked in this tenure, and a failed start is recorded when it leaves
 	Heard     map[cluster.MemberNo]time.Duration // for how long each other node has been heard without a break
 }
 
@@ -39,16 +42,19 @@ func (v *View) Leave(s *Service, a Active) (to *Member, kind, why string) {
 		return nil, "", ""
 	case s.Approved && v.StaleSuccessor(s) != nil:
 		return v.StaleSuccessor(s), "failover", orElse(a.GaveUp, "the service has failed")
-	case a.GaveUp != "" && v.asks(s) == "" && s.FailingFor >= v.RetryAfter(s):
-		to := v.otherAfterFailure(s.unstuck())
-		if to == nil {
-			return nil, "", ""
+	case v.asks(s) != "":
+	case a.GaveUp != "" || a.Retrying != "":
+		to := v.other(s.unstuck())
+		if a.NeverRan { // a service that has worked here is better off with a restart than on a node without its network
+			to = v.otherDespitePing(s.unstuck())
 		}
-		return to, "failover", a.GaveUp
-	case a.Unreached != "" && v.asks(s) == "" && s.FailingFor >= v.RetryAfter(s):
+		if to != nil && v.mayFailOver(s, a, to) {
+			return to, "failover", cmp.Or(a.GaveUp, a.Retrying)
+		}
+	case a.Unreached != "" && s.FailingFor >= v.RetryAfter(s):
 		// Whoever is not ready may be cut off by the same switch: then it is better to stay.
 		// A service that may still have clients is not given to a node on which its start is expected to fail.
-		if to := v.other(s.unstuck()); to != nil && s.Reports[to.No].Ready && (s.Reports[v.Self].Unhealthy || s.pastFailure(to.No) == "") {
+		if to := v.bestOther(s.unstuck(), false); to != nil && s.Reports[to.No].Ready && (a.NoClients || s.pastFailure(to.No) == "") {
 			return to, "failover", a.Unreached
 		}
 	}
@@ -70,6 +76,14 @@ func (v *View) Leave(s *Service, a Active) (to *Member, kind, why string) {
 		}
 	}
 	return nil, "", ""
+}
+
+// mayFailOver reports whether a failed service moves to a node now. A restart is interrupted only for a node that could start it at once.
+// The failover limit does not delay the search for a node on which it starts, because each such move rules out one node.
+func (v *View) mayFailOver(s *Service, a Active, to *Member) bool {
+	r := s.Reports[to.No]
+	searching := a.NeverRan && s.pastFailure(to.No) == ""
+	return (a.GaveUp != "" || r.Ready || r.PingFails) && (searching || s.FailingFor >= v.RetryAfter(s))
 }
 
 // Unwanted returns why an operator has ruled this node out for a service, or "".
@@ -98,28 +112,32 @@ func (s *Service) unstuck() *Service {
 	return &out
 }
 
-// other is the best node beside the active that can take the service now.
+// other is the best node beside the active that can take the service now. Only an operator's confirmation admits one that fails a ping.
 func (v *View) other(s *Service) *Member {
-	return v.bestOther(s, func(cluster.MemberNo) bool { return true })
-}
-
-// otherAfterFailure prefers a node that only fails a ping to one on which the start is expected to fail. Otherwise the service
-// would alternate between nodes on which it cannot start.
-func (v *View) otherAfterFailure(s *Service) *Member {
-	best := v.other(s)
-	if best == nil || s.pastFailure(best.No) == "" {
-		return best
+	if s.Approved {
+		return v.otherDespitePing(s)
 	}
-	return cmp.Or(v.bestOther(s, func(n cluster.MemberNo) bool { return s.Reports[n].PingFails && s.pastFailure(n) == "" }), best)
+	return v.bestOther(s, false)
 }
 
-func (v *View) bestOther(s *Service, eligible func(cluster.MemberNo) bool) *Member {
+// otherDespitePing also admits a node that only fails a ping, if the service has failed here (see unhealthy). That node comes before
+// one on which the start is expected to fail, or the service would alternate between nodes on which it cannot run.
+func (v *View) otherDespitePing(s *Service) *Member {
+	best, noPing := v.bestOther(s, false), v.bestOther(s, true)
+	if best == nil || noPing != nil && s.pastFailure(best.No) != "" && s.pastFailure(noPing.No) == "" {
+		return noPing
+	}
+	return best
+}
+
+// bestOther chooses among the nodes that fail a ping, or among the rest.
+func (v *View) bestOther(s *Service, pingFails bool) *Member {
 	var best *Member
 	bestRank := -1
 	for i, name := range s.Spec.Nodes {
 		m := v.byName(name)
 		why, rank := v.score(s, m, name, i)
-		if why != "" || m.No == v.Self || s.unhealthy(m.No) || !eligible(m.No) {
+		if why != "" || m.No == v.Self || s.unhealthy(m.No) || s.Reports[m.No].PingFails != pingFails {
 			continue
 		}
 		if rank > bestRank {
@@ -134,7 +152,7 @@ func (v *View) Successor(s *Service) *Member {
 	if v.Leaderless {
 		return nil
 	}
-	return v.other(s.unstuck())
+	return v.otherDespitePing(s.unstuck())
 }
 
 // Switchover checks an operator's order to move the service to a named node, or to the best one, and answers where it goes.
@@ -185,7 +203,7 @@ func (v *View) Switchover(s *Service, to string) (*Member, *Refusal) {
 	m := v.byName(to)
 	switch {
 	case to == "":
-		if m = v.other(s); m == nil {
+		if m = v.otherDespitePing(s); m == nil {
 			refusal = v.refuseAll(s)
 		}
 	case m == nil:

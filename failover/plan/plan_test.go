@@ -233,6 +233,17 @@ func TestTheActiveLeavesOnlyWithAReasonAndATarget(t *testing.T) {
 		{"and the other node has failed too", func(v *View, s *Service) Active { s.Reports[b] = Report{Unhealthy: true}; return Active{GaveUp: "x"} }, 0, ""},
 		{"and the other node is silent", func(v *View, s *Service) Active { v.silent(b); return Active{GaveUp: "x"} }, 0, ""},
 		{"and it has moved too often", func(v *View, s *Service) Active { s.Moves = 3; return Active{GaveUp: "x"} }, 0, ""},
+		{"but it has never run here", func(v *View, s *Service) Active { s.Moves = 3; return Active{GaveUp: "x", NeverRan: true} }, b, "failover"},
+		{"nor on the other node", func(v *View, s *Service) Active {
+			s.Moves, s.StartFailed = 3, cluster.SetOf(b)
+			return Active{GaveUp: "x", NeverRan: true}
+		}, 0, ""},
+		{"it is being restarted, and the standby is starting", func(v *View, s *Service) Active { s.Reports[b] = Report{}; return Active{Retrying: "x"} }, 0, ""},
+		{"it is being restarted, and a third node only fails a ping", func(v *View, s *Service) Active {
+			v.Member(w).Role, s.Spec.Nodes, s.Lock.Eligible = cluster.RoleNode, []string{"a", "b", "w"}, cluster.SetOf(a, b, w)
+			s.Reports[a], s.Reports[w], s.StartFailed = Report{Unhealthy: true}, Report{Unhealthy: true, PingFails: true}, cluster.SetOf(b)
+			return Active{Retrying: "x", NeverRan: true}
+		}, w, "failover"},
 		{"and it is paused", func(v *View, s *Service) Active { s.Paused = true; return Active{GaveUp: "x"} }, 0, ""},
 		{"its clients do not reach it there", func(v *View, s *Service) Active { return Active{Unreached: "no carrier"} }, b, "failover"},
 		{"nor would they reach it on the other node", func(v *View, s *Service) Active {
@@ -246,15 +257,31 @@ func TestTheActiveLeavesOnlyWithAReasonAndATarget(t *testing.T) {
 		}, 0, ""},
 		{"but no client at all reaches it here", func(v *View, s *Service) Active {
 			s.StartFailed, s.Reports[a] = cluster.SetOf(b), Report{Unhealthy: true}
-			return Active{Unreached: "no carrier"}
+			return Active{Unreached: "no carrier", NoClients: true}
 		}, b, "failover"},
+		{"only an ignored check fails too", func(v *View, s *Service) Active {
+			s.StartFailed, s.Reports[a] = cluster.SetOf(b), Report{Unhealthy: true}
+			return Active{Unreached: "no gateway"}
+		}, 0, ""},
+		{"it is drained with a failed check, and the other node fails a ping", func(v *View, s *Service) Active {
+			v.Member(a).Drained, s.Reports[a], s.Reports[b] = true, Report{Unhealthy: true}, Report{Unhealthy: true, PingFails: true}
+			return Active{}
+		}, 0, ""},
 		{"it has failed, and the other node only fails a ping", func(v *View, s *Service) Active {
 			s.Reports[a], s.Reports[b] = Report{Unhealthy: true}, Report{Unhealthy: true, PingFails: true}
 			return Active{GaveUp: "x"}
+		}, 0, ""},
+		{"but an operator confirms", func(v *View, s *Service) Active {
+			s.Approved, s.Reports[a], s.Reports[b] = true, Report{Unhealthy: true}, Report{Unhealthy: true, PingFails: true}
+			return Active{GaveUp: "x"}
+		}, b, "failover"},
+		{"or it has never run here", func(v *View, s *Service) Active {
+			s.Reports[a], s.Reports[b] = Report{Unhealthy: true}, Report{Unhealthy: true, PingFails: true}
+			return Active{GaveUp: "x", NeverRan: true}
 		}, b, "failover"},
 		{"it has failed, and both nodes fail the ping", func(v *View, s *Service) Active {
 			s.Reports[a], s.Reports[b] = Report{Unhealthy: true, PingFails: true}, Report{Unhealthy: true, PingFails: true}
-			return Active{GaveUp: "x"}
+			return Active{GaveUp: "x", NeverRan: true}
 		}, 0, ""},
 		{"it is drained", func(v *View, s *Service) Active { v.Member(a).Drained = true; return Active{} }, b, "drain"},
 		{"it is drained and the standby is behind", func(v *View, s *Service) Active {

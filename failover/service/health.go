@@ -203,7 +203,7 @@ func (s *Runner) TellHealth() {
 			h.Retrying = s.outage.why
 		}
 		h.StartFailed, h.MissingPage = s.failedStart(), s.health.missingPage
-		h.Up, h.PingFails = s.isUp(), s.Needs.networkVerdict().unfit != ""
+		h.Up, h.NoClients, h.PingFails = s.isUp(), all, s.Needs.networkVerdict().unfit != ""
 	default:
 		h.PingFails = !h.Unhealthy && s.Needs.onlyPingFails(now)
 		h.Unhealthy = h.Unhealthy || s.Needs.ForTakeover(now) != ""

@@ -95,7 +95,7 @@ func outageOf(self string, c *snapshot.Detail, view *plan.View, s *state.Service
 	case failedThere && !s.Lock.Held && view.Spent(f) && next != nil && (f.StartFailed.Has(next.No) || slices.Contains(st.NodesWithoutPage(s), o.next)): // a failover would not help
 	case s.Lock.Held:
 		o.unblockWith("Reset the failover limit", reset)
-	case failedThere && next != nil && view.Spent(f) && !look.Moving && !f.Paused && !view.NeedsApproval(f) && !f.Stale(next.No):
+	case failedThere && next != nil && view.Spent(f) && !look.Moving && !f.Paused && !view.NeedsApproval(f) && !f.Stale(next.No) && !f.Reports[next.No].PingFails:
 		o.unblockWith(fmt.Sprintf("Look for the cause with hanode service logs %s. If it does not affect %s, reset the failover limit to fail over now", s.Name, o.next), reset)
 	case look.Unfenced != "":
 		o.unblockWith("Power "+look.Unfenced+" off manually, then confirm that it is off", api.OpFenceConfirm.Command(api.FenceRequest{Node: look.Unfenced}))

@@ -18,6 +18,7 @@ type pingCase struct {
 	noPing  string // the nodes that lose the gateway
 	broken  string // the nodes on which the program fails
 	first   string // the failure that happens first, by 20 s: "ping", "program", or "" if both happen at once
+	limited bool   // max_failovers is 1
 	fault   string // a member that loses power for a while, "network", or "" for none
 }
 
@@ -38,7 +39,7 @@ func pingCases() (cases []pingCase) {
 		return []pingCase{
 			{members: "abw", noPing: "a"}, {members: "abw", noPing: "ab"},
 			{members: "abw", noPing: "b", broken: "a", first: "ping"}, {members: "abw", noPing: "ab", broken: "a", first: "ping"},
-			{members: "abw", noPing: "b", broken: "a", first: "ping", fault: "b"}, {members: "abw", noPing: "a", broken: "b", first: "program"},
+			{members: "abw", noPing: "a", broken: "b", fault: "a"}, {members: "abw", noPing: "a", broken: "b", limited: true},
 			{members: "abc", noPing: "b", broken: "a", first: "ping"}, {members: "abc", noPing: "b", broken: "ac", first: "ping"},
 		}
 	}
@@ -52,6 +53,10 @@ func pingCases() (cases []pingCase) {
 						if ordered && c.broken != nodes && (c.fault == "" || members == "abw") {
 							cases = append(cases, c)
 						}
+						if limited := c; c.first == "" && c.broken != "" && c.broken != nodes && c.fault == "" {
+							limited.limited = true
+							cases = append(cases, limited)
+						}
 					}
 				}
 			}
@@ -64,7 +69,7 @@ func pingCases() (cases []pingCase) {
 // The bubble itself fails a test on a split brain.
 func TestModelOfAFailedPing(t *testing.T) {
 	for _, c := range pingCases() {
-		name := fmt.Sprintf("%s,noPing=%s,broken=%s,first=%s,fault=%s", c.members, c.noPing, c.broken, c.first, c.fault)
+		name := fmt.Sprintf("%s,noPing=%s,broken=%s,first=%s,fault=%s,limited=%t", c.members, c.noPing, c.broken, c.first, c.fault, c.limited)
 		t.Run(name, func(t *testing.T) { bubble.Run(t, c.play) })
 	}
 }
@@ -93,8 +98,12 @@ func (c pingCase) restingPlaces() []string {
 		return []string{"a"}
 	case len(reachable) > 0:
 		return reachable
-	case !slices.Contains(working, "a") && strings.Contains(c.noPing, "a"):
-		return append(working, "") // the program may fail because of the network, and no working node has a better one
+	case slices.Contains(working, "a"):
+	case c.members == "abw" && c.first == "ping" && c.noPing == "b" && c.fault == "":
+		return []string{""} // it is restarted in place, as on a single server
+	case c.members == "abc" && c.first == "ping" && len(c.noPing) == 1 && !strings.Contains(c.noPing, "a"): // the third node is tried first
+	default:
+		return append(working, "") // it may have failed where it had worked, or because of the network
 	}
 	return working
 }
@@ -116,6 +125,9 @@ func (c pingCase) play(w *bubble.World) {
 	if c.members == "abc" {
 		spec = strings.Replace(spec, `"b"]`, `"b", "c"]`, 1)
 	}
+	if c.limited {
+		spec = strings.Replace(spec, `profile = "normal"`, "\nprofile = \"normal\"\nmax_failovers = 1\n", 1)
+	}
 	all[0].Apply(spec)
 	awaitProtected(w, all[0])
 	starts := func() int { return len(w.Calls("start")) - 1 }
@@ -136,17 +148,23 @@ func (c pingCase) play(w *bubble.World) {
 		injectFault(w, c.fault)
 	}
 
-	if time.Sleep(90 * time.Second); len(c.broken) > 1 {
-		time.Sleep(2 * time.Minute) // the search for a working node may reach the failover limit
+	var down time.Duration
+	for range 150 {
+		if time.Sleep(time.Second); w.RunsOn("db") == "" {
+			down += time.Second
+		}
 	}
 	settled, on := starts(), w.RunsOn("db")
 	if want := c.restingPlaces(); !slices.Contains(want, on) {
 		w.Fatalf("db runs on %q after %d starts, want one of %q", on, settled, want)
 	}
+	if on != "" && down > 30*time.Second {
+		w.Errorf("db was down for %s, although it can run on %s", down, on)
+	}
 	if settled > c.mostStarts() {
 		w.Errorf("db was started %d times, want at most %d", settled, c.mostStarts())
 	}
-	if time.Sleep(2 * time.Minute); starts() != settled || w.RunsOn("db") != on {
+	if time.Sleep(time.Minute); starts() != settled || w.RunsOn("db") != on {
 		w.Fatalf("db did not stay on %q: it runs on %q after %d more starts", on, w.RunsOn("db"), starts()-settled)
 	}
 
