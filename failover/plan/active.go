@@ -79,10 +79,11 @@ func (v *View) Leave(s *Service, a Active) (to *Member, kind, why string) {
 }
 
 // mayFailOver reports whether a failed service moves to a node now. A restart is interrupted only for a node that could start it at once.
-// The failover limit does not delay the search for a node on which it starts, because each such move rules out one node.
+// The failover limit does not delay the search for a node on which it starts. Each such move should rule out one node, but a record
+// of a failed start can be lost, so their number is limited too.
 func (v *View) mayFailOver(s *Service, a Active, to *Member) bool {
 	r := s.Reports[to.No]
-	searching := a.NeverRan && s.pastFailure(to.No) == ""
+	searching := a.NeverRan && s.pastFailure(to.No) == "" && s.Moves < v.Damping+len(s.Spec.Nodes)
 	return (a.GaveUp != "" || r.Ready || r.PingFails) && (searching || s.FailingFor >= v.RetryAfter(s))
 }
 
