@@ -45,7 +45,7 @@ func clusterBlock() *Block {
 				Only:  &Cond{"profile", cluster.ProfileNames()},
 				Level: 3, Scope: PerBlock, field: at(func(s *cluster.Spec) any { return &s.Lease })},
 			{Name: "max_failovers", Type: Int, Default: 3, Min: 1, Max: 1000, Class: Live,
-				Doc:   "Number of automatic failovers of one service within `failovers_within` after which a failed program is restarted in place, and moved only after growing pauses. The loss of a node always causes a failover.",
+				Doc:   "Number of automatic failovers of one service within `failovers_within` after which a failed program is restarted in place, and moved only after growing pauses. The loss of a node always causes a failover. Only the last 32 failovers are counted, so a higher value turns the limit off.",
 				Level: 3, Scope: PerBlock, field: at(func(s *cluster.Spec) any { return &s.MaxFailovers })},
 			{Name: "failovers_within", Type: Duration, Default: 10 * time.Minute, Min: 1000 * ms, Max: 30 * day, Class: Live,
 				Doc:   "Time window in which failovers count toward `max_failovers`.",

@@ -137,7 +137,8 @@ type service struct {
 
 	noClients   bool // see Health
 	startFailed FailedStart
-	retrying    string // see Health
+	searched    cluster.Instant // see plan.Service.Searched; 0: never
+	retrying    string          // see Health
 
 	missingPage bool // see Health
 

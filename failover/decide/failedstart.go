@@ -22,8 +22,8 @@ func (c *Core) startFailedOn(service string) cluster.MemberSet {
 }
 
 // failedToStart reports whether this node has a failed start to record. The confirmation of a planned move records its own failures.
-func (c *Core) failedToStart(v *service, s *state.Service) bool {
-	if v.startFailed.Why == "" || v.cleared {
+func (c *Core) failedToStart(v *service, s *state.Service, f FailedStart) bool {
+	if f.Why == "" || v.cleared {
 		return false
 	}
 	d := c.st.Decision(s.LastMove)
@@ -31,12 +31,15 @@ func (c *Core) failedToStart(v *service, s *state.Service) bool {
 }
 
 // recordFailedStart is called as a service leaves this node, which then looks healthy again if it is a cold standby.
-func (c *Core) recordFailedStart(v *service, s *state.Service) {
-	if !c.failedToStart(v, s) {
+func (c *Core) recordFailedStart(v *service, s *state.Service, f FailedStart) {
+	if !c.failedToStart(v, s, f) {
 		return
 	}
+	if c.view().Spent(c.facts(v)) {
+		v.searched = c.now
+	}
 	self := c.st.MemberName(c.self)
-	if cmd := c.st.StartTest(v.startFailed.Spec, self, false, fmt.Sprintf("%s failed to start on %s: %s", s.Name, self, v.startFailed.Why)); cmd != nil {
+	if cmd := c.st.StartTest(f.Spec, self, false, fmt.Sprintf("%s failed to start on %s: %s", s.Name, self, f.Why)); cmd != nil {
 		c.tell(cmd)
 	}
 }

@@ -477,7 +477,7 @@ func (c *Core) onHealth(h Health) {
 	v.report.VerifyFailed, v.startFailed, v.retrying, v.missingPage = h.VerifyFailed, h.StartFailed, h.Retrying, h.MissingPage
 	v.report.PingFails, v.noClients = h.PingFails, h.NoClients
 	if h.Up && v.order == nil { // it has recovered while it waited for a node that can take over
-		v.gaveUp = ""
+		v.gaveUp, v.searched = "", 0
 	}
 	if h.GaveUp == "" || v.gaveUp != "" {
 		return

@@ -68,6 +68,7 @@ func (c *Core) facts(v *service) *plan.Service {
 			out.Moves++
 		}
 	}
+	out.Searched = v.searched != 0 && c.now.Sub(v.searched) < within
 	out.Reports[c.self] = c.ownReport(v)
 	c.dataFacts(v, out)
 	for i := range c.peers {

@@ -435,6 +435,7 @@ type Order struct {
 	at      cluster.Instant
 	to      cluster.MemberNo
 	flush   flushState
+	failed  FailedStart // when the move began; the service may become ready while its hooks run
 
 	stickyAt cluster.Instant // when the service was last seen to be sticky during the move; 0: never
 }

@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -44,7 +45,7 @@ func (c *Core) onOrder(o *Order) {
 
 // moveAway begins to give the service up.
 func (c *Core) moveAway(v *service, o *Order) {
-	o.at = c.now
+	o.at, o.failed = c.now, v.startFailed
 	v.order, v.drained = o, 0
 	s := c.rec(v)
 	if s.Lock.Sticky {
@@ -132,7 +133,7 @@ func (c *Core) goOn(v *service) {
 		MissingPage: v.missingPage, Reason: clip(o.Reason, 300), Why: clip(o.Reason, 300), Flushed: true}
 	c.do(Close{Service: v.no, Epoch: v.holder.Epoch, Why: o.What + " requested by " + o.By, Planned: true})
 	if o.to != 0 && o.to != c.self {
-		c.recordFailedStart(v, s)
+		c.recordFailedStart(v, s, cmp.Or(v.startFailed, o.failed))
 	}
 }
 
@@ -293,7 +294,7 @@ func (c *Core) tendOrder(v *service) {
 	v.nextLook = c.now.Add(lookEvery)
 	view := c.view()
 	c.neighbours(view)
-	a := plan.Active{GaveUp: v.gaveUp, Unreached: v.leave, NoClients: v.noClients, NeverRan: c.failedToStart(v, s), Heard: map[cluster.MemberNo]time.Duration{}}
+	a := plan.Active{GaveUp: v.gaveUp, Unreached: v.leave, NoClients: v.noClients, NeverRan: c.failedToStart(v, s, v.startFailed), Heard: map[cluster.MemberNo]time.Duration{}}
 	if v.again > 0 {
 		a.Retrying = v.retrying
 	}

@@ -80,10 +80,10 @@ func (v *View) Leave(s *Service, a Active) (to *Member, kind, why string) {
 
 // mayFailOver reports whether a failed service moves to a node now. A restart is interrupted only for a node that could start it at once.
 // The failover limit does not delay the search for a node on which it starts. Each such move should rule out one node, but a record
-// of a failed start can be lost, so their number is limited too.
+// of a failed start can be lost, so a node also remembers that it has made one.
 func (v *View) mayFailOver(s *Service, a Active, to *Member) bool {
 	r := s.Reports[to.No]
-	searching := a.NeverRan && s.pastFailure(to.No) == "" && s.Moves < v.Damping+len(s.Spec.Nodes)
+	searching := a.NeverRan && !s.Searched && s.pastFailure(to.No) == ""
 	return (a.GaveUp != "" || r.Ready || r.PingFails) && (searching || s.FailingFor >= v.RetryAfter(s))
 }
 
@@ -137,7 +137,7 @@ func (v *View) bestOther(s *Service, pingFails bool) *Member {
 	bestRank := -1
 	for i, name := range s.Spec.Nodes {
 		m := v.byName(name)
-		why, rank := v.score(s, m, name, i)
+		why, rank := v.score(s, m, name, v.turn(s, m, i))
 		if why != "" || m.No == v.Self || s.unhealthy(m.No) || s.Reports[m.No].PingFails != pingFails {
 			continue
 		}
@@ -146,6 +146,16 @@ func (v *View) bestOther(s *Service, pingFails bool) *Member {
 		}
 	}
 	return best
+}
+
+// turn returns the place of a node in the order of preference. Among nodes on which the service has failed, the order begins after the active node,
+// so that each of them is tried again.
+func (v *View) turn(s *Service, m *Member, place int) int {
+	if m == nil || s.pastFailure(m.No) == "" {
+		return place
+	}
+	n := len(s.Spec.Nodes)
+	return (place + n - 1 - slices.Index(s.Spec.Nodes, v.name(v.Self))) % n
 }
 
 // Successor is the best other node that can take over at once from an active that cannot go on.

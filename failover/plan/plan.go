@@ -79,6 +79,7 @@ type Service struct {
 	Follows *PlannedMove // of a required service, which has caused the Release; nil: none
 
 	StartFailed cluster.MemberSet // nodes on which its last start failed
+	Searched    bool              // within failovers_within, it has left this node after a failed start at the failover limit, and has not been ready here since
 	Detached    cluster.MemberSet // nodes whose replica is not replicating; known only on the active node
 
 	AwaitTarget bool // Target cannot take over now, but the leader is still waiting for it

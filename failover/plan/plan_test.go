@@ -234,6 +234,11 @@ func TestTheActiveLeavesOnlyWithAReasonAndATarget(t *testing.T) {
 		{"and the other node is silent", func(v *View, s *Service) Active { v.silent(b); return Active{GaveUp: "x"} }, 0, ""},
 		{"and it has moved too often", func(v *View, s *Service) Active { s.Moves = 3; return Active{GaveUp: "x"} }, 0, ""},
 		{"but it has never run here", func(v *View, s *Service) Active { s.Moves = 3; return Active{GaveUp: "x", NeverRan: true} }, b, "failover"},
+		{"and it has left this node once for that reason", func(v *View, s *Service) Active {
+			s.Moves, s.Searched = 3, true
+			return Active{GaveUp: "x", NeverRan: true}
+		}, 0, ""},
+		{"but nodes were lost often", func(v *View, s *Service) Active { s.Moves = 20; return Active{GaveUp: "x", NeverRan: true} }, b, "failover"},
 		{"nor on the other node", func(v *View, s *Service) Active {
 			s.Moves, s.StartFailed = 3, cluster.SetOf(b)
 			return Active{GaveUp: "x", NeverRan: true}

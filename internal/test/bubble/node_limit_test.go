@@ -2,7 +2,6 @@ package bubble_test
 
 import (
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -153,28 +152,5 @@ func TestTheRemedyAtTheLimitBeginsWithTheCauseOfTheFailure(t *testing.T) {
 		mentions(w, a.Service("db").Remedy, "hanode service logs db", "does not affect a", "service clear db")
 		bubble.Do(a, api.OpService, api.ServiceRequest{Service: "db", Action: api.ActionClear})
 		wantActiveWithin(w, "a", 10*time.Second)
-	})
-}
-
-// The check passes after start_timeout, while the hook delays the move. No failed start is then recorded.
-func TestAStartThatIsJustTooSlowDoesNotFlap(t *testing.T) {
-	bubble.Run(t, func(w *bubble.World) {
-		var starts, startedAt atomic.Int64
-		failWhen(w, "page", func(bubble.Call) bool {
-			n := int64(len(w.Calls("start")))
-			if starts.Swap(n) != n {
-				startedAt.Store(time.Now().UnixNano())
-			}
-			return n > 1 && time.Since(time.Unix(0, startedAt.Load())) < 6*time.Second
-		})
-		w.OnProgram("drain", func(bubble.Call) (int, string) { time.Sleep(3 * time.Second); return 0, "" })
-		a := w.Site("paris", "a", "b", "w")[0]
-		a.Apply(checkedDB(pageCheck + "on_failure { restarts = 0 }\nhook \"drain\" {\nat = \"before-stop\"\nexec = [\"/bin/true\", \"drain\"]\n}"))
-		time.Sleep(20 * time.Second)
-		a.Crash("db")
-		time.Sleep(2 * time.Minute)
-		if moves := a.State().ServiceByName("db").Lock.Epoch - 1; moves > 3+2 {
-			w.Errorf("db moved %d times, want at most max_failovers and one for each node", moves)
-		}
 	})
 }
