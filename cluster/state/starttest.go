@@ -58,6 +58,17 @@ func (s *State) FailedStarts() map[string]cluster.MemberSet {
 	return nodes
 }
 
+// NodesByLastGrant returns the nodes to which the recorded decisions have granted a service, least recently first.
+func (s *State) NodesByLastGrant(service string) []string {
+	var nodes []string
+	for i := range s.Decisions {
+		if d := &s.Decisions[i]; d.Service == service && d.EpochTo > d.EpochFrom {
+			nodes = append(slices.DeleteFunc(nodes, func(n string) bool { return n == d.To }), d.To)
+		}
+	}
+	return nodes
+}
+
 // startDigest identifies the parts of a spec that can make a start fail.
 func startDigest(s *cluster.ServiceSpec) string {
 	data, _ := json.Marshal([]any{s.Processes, s.Hooks, s.Checks, s.VIPs, s.Volumes, s.Disks, s.Drill}) // the log stores them as JSON

@@ -57,7 +57,7 @@ type Core struct {
 	relatedOf *cluster.Spec // the spec that related has looked at
 	relatedIs bool
 
-	failedStarts map[string]cluster.MemberSet // caches State.FailedStarts; nil: the state has changed
+	failedStarts map[string]startHistory // by service; nil: the state has changed
 
 	lastTick    cluster.Instant
 	lastBeat    cluster.Instant

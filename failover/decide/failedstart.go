@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/hanode/hanode/cluster"
@@ -13,10 +14,19 @@ type FailedStart struct {
 	Why  string
 }
 
-// startFailedOn returns the nodes on which the last start of a service failed.
-func (c *Core) startFailedOn(service string) cluster.MemberSet {
+// startHistory is what the log records about a service whose start has failed.
+type startHistory struct {
+	failed cluster.MemberSet // see plan.Service.StartFailed
+	tried  []string          // see plan.Service.Tried
+}
+
+// startHistoryOf returns the zero value for a service without a failed start.
+func (c *Core) startHistoryOf(service string) startHistory {
 	if c.failedStarts == nil {
-		c.failedStarts = c.st.FailedStarts()
+		c.failedStarts = map[string]startHistory{}
+		for name, nodes := range c.st.FailedStarts() {
+			c.failedStarts[name] = startHistory{nodes, c.st.NodesByLastGrant(name)}
+		}
 	}
 	return c.failedStarts[service]
 }
@@ -31,11 +41,12 @@ func (c *Core) failedToStart(v *service, s *state.Service, f FailedStart) bool {
 }
 
 // recordFailedStart is called as a service leaves this node, which then looks healthy again if it is a cold standby.
-func (c *Core) recordFailedStart(v *service, s *state.Service, f FailedStart) {
+func (c *Core) recordFailedStart(v *service, s *state.Service, o *Order) {
+	f := cmp.Or(v.startFailed, o.failed)
 	if !c.failedToStart(v, s, f) {
 		return
 	}
-	if c.view().Spent(c.facts(v)) {
+	if facts := c.facts(v); o.ID == 0 && facts.FailingFor < c.view().RetryAfter(facts) {
 		v.searched = c.now
 	}
 	self := c.st.MemberName(c.self)

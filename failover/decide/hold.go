@@ -444,7 +444,7 @@ func (c *Core) desired(d *state.Desired) {
 	case "clear":
 		c.do(ResetRestarts{Service: v.no})
 		c.beginCleared(v, "an operator cleared the failure")
-		v.report.Unhealthy, v.data.suspectIn = false, 0
+		v.report.Unhealthy, v.data.suspectIn, v.searched = false, 0, 0
 	case "run", "stop":
 		if d.Want == "run" {
 			c.beginCleared(v, "an operator started the service")
@@ -477,7 +477,10 @@ func (c *Core) onHealth(h Health) {
 	v.report.VerifyFailed, v.startFailed, v.retrying, v.missingPage = h.VerifyFailed, h.StartFailed, h.Retrying, h.MissingPage
 	v.report.PingFails, v.noClients = h.PingFails, h.NoClients
 	if h.Up && v.order == nil { // it has recovered while it waited for a node that can take over
-		v.gaveUp, v.searched = "", 0
+		v.gaveUp = ""
+		if h.Served {
+			v.searched = 0
+		}
 	}
 	if h.GaveUp == "" || v.gaveUp != "" {
 		return

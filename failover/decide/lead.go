@@ -54,7 +54,8 @@ func (c *Core) facts(v *service) *plan.Service {
 	*out = plan.Service{No: s.No, Name: s.Name, Spec: c.spec(v), Lock: &s.Lock, Stopped: s.Stopped, Paused: s.PausedUntil > c.wall, Avoids: c.st.Avoids(s, c.wall),
 		HeldWhy: s.HeldWhy, Reports: out.Reports}
 	out.Approved, out.Approver = s.Approved()
-	out.Untracked, out.StartFailed = c.untracked(), c.startFailedOn(s.Name)
+	starts := c.startHistoryOf(s.Name)
+	out.Untracked, out.StartFailed, out.Tried = c.untracked(), starts.failed, starts.tried
 	out.Since, out.Interrupted = c.now.Sub(v.learned), c.wasInterrupted(v, s.Lock.Holder.Node)
 	if v.failing != 0 {
 		out.FailingFor = min(c.now.Sub(v.failing), out.Since)

@@ -422,6 +422,7 @@ type Health struct {
 	PingFails bool // see plan.Report
 	NoClients bool // with Leave: none of its addresses can be reached
 	Up        bool // the active service is ready now, even if not for long enough to count as healthy
+	Served    bool // the active service has worked in this tenure, so a failure is not a failed start
 }
 
 // Order is an operator's order to move a service that this member holds.

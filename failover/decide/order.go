@@ -1,7 +1,6 @@
 package decide
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -133,7 +132,7 @@ func (c *Core) goOn(v *service) {
 		MissingPage: v.missingPage, Reason: clip(o.Reason, 300), Why: clip(o.Reason, 300), Flushed: true}
 	c.do(Close{Service: v.no, Epoch: v.holder.Epoch, Why: o.What + " requested by " + o.By, Planned: true})
 	if o.to != 0 && o.to != c.self {
-		c.recordFailedStart(v, s, cmp.Or(v.startFailed, o.failed))
+		c.recordFailedStart(v, s, o)
 	}
 }
 

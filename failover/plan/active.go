@@ -137,7 +137,7 @@ func (v *View) bestOther(s *Service, pingFails bool) *Member {
 	bestRank := -1
 	for i, name := range s.Spec.Nodes {
 		m := v.byName(name)
-		why, rank := v.score(s, m, name, v.turn(s, m, i))
+		why, rank := v.score(s, m, name, i)
 		if why != "" || m.No == v.Self || s.unhealthy(m.No) || s.Reports[m.No].PingFails != pingFails {
 			continue
 		}
@@ -146,16 +146,6 @@ func (v *View) bestOther(s *Service, pingFails bool) *Member {
 		}
 	}
 	return best
-}
-
-// turn returns the place of a node in the order of preference. Among nodes on which the service has failed, the order begins after the active node,
-// so that each of them is tried again.
-func (v *View) turn(s *Service, m *Member, place int) int {
-	if m == nil || s.pastFailure(m.No) == "" {
-		return place
-	}
-	n := len(s.Spec.Nodes)
-	return (place + n - 1 - slices.Index(s.Spec.Nodes, v.name(v.Self))) % n
 }
 
 // Successor is the best other node that can take over at once from an active that cannot go on.

@@ -79,7 +79,8 @@ type Service struct {
 	Follows *PlannedMove // of a required service, which has caused the Release; nil: none
 
 	StartFailed cluster.MemberSet // nodes on which its last start failed
-	Searched    bool              // within failovers_within, it has left this node after a failed start at the failover limit, and has not been ready here since
+	Tried       []string          // nodes that it was granted to, least recently first; empty if no start has failed
+	Searched    bool              // within failovers_within, this node has skipped the pause at the failover limit, and the service has not worked here since
 	Detached    cluster.MemberSet // nodes whose replica is not replicating; known only on the active node
 
 	AwaitTarget bool // Target cannot take over now, but the leader is still waiting for it

@@ -14,7 +14,12 @@ const fullUse = 10_000
 
 // score is rank, refined by load. Among nodes that are equally ready, a service with a load prefers the one that would be least utilized.
 // The node list decides the first start, ties, and the node of a service that others have to follow.
+// Nodes on which the service is expected to fail take turns instead, so that one that has been repaired is tried again.
 func (v *View) score(s *Service, m *Member, name string, place int) (string, int) {
+	takesTurns := m != nil && len(s.Tried) > 0 && s.pastFailure(m.No) != ""
+	if takesTurns {
+		place = 1 + slices.Index(s.Tried, name)
+	}
 	why, rank := v.rank(s, m, name, place)
 	if why != "" || s.Spec.Load == 0 || !s.hasRun() {
 		return why, rank
@@ -31,7 +36,7 @@ func (v *View) score(s *Service, m *Member, name string, place int) (string, int
 		}
 	}
 	use := min(used*fullUse/max(v.capacity(m), 1), fullUse)
-	if chosen {
+	if chosen || takesTurns {
 		use = 0 // later placements must not redirect a move that has begun
 	}
 	readiness := (rank + place) / 100

@@ -50,7 +50,9 @@ func (s *Runner) Tend(now cluster.Instant) {
 		s.health.up, s.outage.rose = true, now
 	}
 	o := &s.outage
-	s.hasServed = s.hasServed || s.isUp() && (len(s.Spec().Checks) > 0 || o.proven(now, s.readyAt))
+	if !s.hasServed && s.isUp() && (len(s.Spec().Checks) > 0 || o.proven(now, s.readyAt)) {
+		s.hasServed, change = true, true
+	}
 	unchecked := s.health.unchecked && s.readyAt != 0 && len(s.Spec().Checks) > 0
 	change = o.look(now, s.wasReady(), s.health.up && !unchecked && s.health.unhealthy == "") || change
 	if s.serving() && o.why == "" && s.readyAt == 0 && s.pastStart() && now.Sub(s.startedAt()) >= provesItself {
@@ -202,7 +204,7 @@ func (s *Runner) TellHealth() {
 		if s.outage.failsOver && !s.isUp() {
 			h.Retrying = s.outage.why
 		}
-		h.StartFailed, h.MissingPage = s.failedStart(), s.health.missingPage
+		h.StartFailed, h.Served, h.MissingPage = s.failedStart(), s.hasServed, s.health.missingPage
 		h.Up, h.NoClients, h.PingFails = s.isUp(), all, s.Needs.networkVerdict().unfit != ""
 	default:
 		h.PingFails = !h.Unhealthy && s.Needs.onlyPingFails(now)

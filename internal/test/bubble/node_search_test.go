@@ -2,11 +2,13 @@ package bubble_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/test/bubble"
 )
 
@@ -38,25 +40,96 @@ func TestAStartThatIsJustTooSlowCountsAsFailed(t *testing.T) {
 	})
 }
 
+// failEverywhere starts db on a, and then breaks it on all three nodes.
+func failEverywhere(w *bubble.World, spec string) []*bubble.Machine {
+	all := w.Site("paris", "a", "b", "c")
+	all[0].Apply(onThreeNodes(spec))
+	wantActiveWithin(w, "a", 15*time.Second)
+	for _, m := range slices.Backward(all) {
+		m.Break("db")
+	}
+	time.Sleep(20 * time.Second)
+	return all
+}
+
+// awaitRetry waits for as long as the pauses at the failover limit can take.
+func awaitRetry(w *bubble.World, done func() bool) {
+	w.Helper()
+	for began := time.Now(); !done(); time.Sleep(time.Second) {
+		if time.Since(began) > 20*time.Minute {
+			w.Fatal("db did not reach the expected node within 20 minutes")
+		}
+	}
+}
+
 func TestARepairedNodeIsTriedAgainWhereverItIsListed(t *testing.T) {
-	for repaired, name := range []string{"a", "b", "c"} {
+	const loaded = "service \"x\" {\nnodes = [\"c\"]\nload = 10\nprocess \"p\" { start = [\"/bin/true\"] }\n}\n"
+	for name, spec := range map[string]string{"a": checkedDB(pageCheck), "c": checkedDB(pageCheck), "c with a load": checkedDB(pageCheck+"load = 10\n") + loaded} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Run(t, func(w *bubble.World) {
-				all := w.Site("paris", "a", "b", "c")
-				all[0].Apply(onThreeNodes(checkedDB(pageCheck)))
-				time.Sleep(20 * time.Second)
-				for _, m := range all {
-					m.Break("db")
-				}
-				time.Sleep(time.Minute)
-				all[repaired].Repair("db")
-				for i := 0; i < 60 && w.RunsOn("db") == ""; i++ {
-					time.Sleep(10 * time.Second)
-				}
-				wantActiveWithin(w, name, 0)
+				all := failEverywhere(w, spec)
+				repaired := all[name[0]-'a']
+				awaitRetry(w, func() bool { return holderOf(repaired) != repaired.Name })
+				repaired.Repair("db")
+				awaitRetry(w, func() bool { return w.RunsOn("db") == repaired.Name })
 			})
 		})
 	}
+}
+
+func holderOf(m *bubble.Machine) string {
+	st := m.State()
+	return st.MemberName(st.ServiceByName("db").Lock.Holder.Node)
+}
+
+// b is always preferred, because db fails there only after it has been ready.
+func TestEachFailureOnAPreferredNodeTriesAnotherNode(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		all := failEverywhere(w, checkedDB(pageCheck))
+		tried := map[string]bool{}
+		for range 2 {
+			all[1].Repair("db")
+			awaitRetry(w, func() bool { return w.RunsOn("db") == "b" })
+			time.Sleep(10 * time.Second)
+			announced := all[1].Service("db").Standby
+			all[1].Break("db")
+			awaitRetry(w, func() bool { return holderOf(all[0]) != "b" })
+			next := holderOf(all[0])
+			if next != announced || tried[next] {
+				w.Errorf("db went to %s, the status named %q, and %v had been tried", next, announced, tried)
+			}
+			tried[next] = true
+		}
+	})
+}
+
+func TestAHealthyNodeThatReturnsTakesOverAtOnce(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		all := w.Site("paris", "a", "b", "c")
+		all[0].Apply(onThreeNodes(checkedDB(pageCheck)))
+		wantActiveWithin(w, "a", 15*time.Second)
+		w.Kill(all[2])
+		all[1].Break("db")
+		all[0].Break("db")
+		time.Sleep(200 * time.Second)
+		all[2].Start()
+		wantActiveWithin(w, "c", 30*time.Second)
+	})
+}
+
+func TestClearBeginsANewSearch(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		all := w.Site("paris", "a", "b", "c", "d")
+		all[0].Apply(withOneFailover(strings.Replace(checkedDB(pageCheck), `"b"]`, `"b", "c", "d"]`, 1)))
+		wantActiveWithin(w, "a", 15*time.Second)
+		for _, m := range slices.Backward(all) {
+			m.Break("db")
+		}
+		time.Sleep(30 * time.Second)
+		all[2].Repair("db")
+		bubble.Do(all[0], api.OpService, api.ServiceRequest{Service: "db", Action: api.ActionClear})
+		wantActiveWithin(w, "c", 30*time.Second)
+	})
 }
 
 func TestLostNodesDoNotDelayTheSearch(t *testing.T) {
@@ -93,6 +166,35 @@ func TestTheSearchEndsWithoutRecordsOfFailedStarts(t *testing.T) {
 		}
 		if n := failovers(all[0]); n != 1+2 {
 			w.Errorf("db failed over %d times, want max_failovers and once from each node", n)
+		}
+	})
+}
+
+// Without checks, the service is up for a moment after every start.
+func TestTheSearchEndsForAProgramThatKeepsExiting(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		spec := func(version int) string {
+			return withOneFailover(checkedDB(fmt.Sprintf("hook \"drain\" {\nat = \"before-stop\"\nexec = [\"/bin/true\", \"%d\"]\n}", version)))
+		}
+		all := w.Site("paris", "a", "b", "w")
+		all[0].Apply(spec(0))
+		wantActiveWithin(w, "a", 15*time.Second)
+		for i := 1; i <= 80; i++ {
+			if time.Sleep(time.Second); i%7 == 0 {
+				all[0].Apply(spec(i))
+			}
+			for _, m := range all[:2] {
+				if w.RunsOn("db") == m.Name {
+					m.Crash("db")
+					time.Sleep(500 * time.Millisecond)
+					m.Break("db")
+					m.Repair("db")
+					break
+				}
+			}
+		}
+		if n := failovers(all[0]); n == 0 || n > 4 {
+			w.Errorf("db failed over %d times, want 1 to 4", n)
 		}
 	})
 }
