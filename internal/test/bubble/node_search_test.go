@@ -55,11 +55,13 @@ func failEverywhere(w *bubble.World, spec string) []*bubble.Machine {
 // awaitRetry waits for as long as the pauses at the failover limit can take.
 func awaitRetry(w *bubble.World, done func() bool) {
 	w.Helper()
-	for began := time.Now(); !done(); time.Sleep(time.Second) {
-		if time.Since(began) > 20*time.Minute {
-			w.Fatal("db did not reach the expected node within 20 minutes")
+	for range 20 * 60 {
+		if done() {
+			return
 		}
+		time.Sleep(time.Second)
 	}
+	w.Fatal("db did not reach the expected node within 20 simulated minutes")
 }
 
 func TestARepairedNodeIsTriedAgainWhereverItIsListed(t *testing.T) {
@@ -109,9 +111,11 @@ func TestAHealthyNodeThatReturnsTakesOverAtOnce(t *testing.T) {
 		all[0].Apply(onThreeNodes(checkedDB(pageCheck)))
 		wantActiveWithin(w, "a", 15*time.Second)
 		w.Kill(all[2])
+		time.Sleep(5 * time.Second)
 		all[1].Break("db")
 		all[0].Break("db")
-		time.Sleep(200 * time.Second)
+		awaitRetry(w, func() bool { return failovers(all[0]) == 3+2 }) // each node has waited for its pause
+		time.Sleep(10 * time.Second)
 		all[2].Start()
 		wantActiveWithin(w, "c", 30*time.Second)
 	})
