@@ -92,7 +92,8 @@ func (c yieldCase) placements() []string {
 		if early {
 			return local
 		}
-		return append(local, "c,c")
+		// If the ticket of db expires just before a leader is elected, db fails over within the site.
+		return append(local, strings.Replace(unchanged, "a,", "b,", 1), "c,c")
 	case early: // the other site is gone, so the ticket is kept
 		return []string{unchanged}
 	}
