@@ -16,8 +16,12 @@ const KindStartTest = "start-test"
 const valueTested = "tested"
 
 // StartTest returns the command that records such a result, or nil if the log implies it already.
+// A failure after another Grant is recorded again, because the earlier record is discarded sooner.
 func (s *State) StartTest(tested *cluster.ServiceSpec, node string, passed bool, sentence string) *Command {
-	if tested == nil || passed == (s.FailedStart(tested, node) == nil) {
+	if tested == nil {
+		return nil
+	}
+	if last := s.FailedStart(tested, node); passed && last == nil || !passed && last != nil && !s.grantedAfter(last) {
 		return nil
 	}
 	d := &Decision{Kind: KindStartTest, Service: tested.Name, From: node, To: node, OrderedBy: "policy", Outcome: "failed",
@@ -26,6 +30,13 @@ func (s *State) StartTest(tested *cluster.ServiceSpec, node string, passed bool,
 		d.Outcome = "done"
 	}
 	return &Command{Who: "policy", Decision: d}
+}
+
+// grantedAfter reports whether the service of a record has been granted to its node again.
+func (s *State) grantedAfter(record *Decision) bool {
+	return slices.ContainsFunc(s.Decisions, func(d Decision) bool {
+		return d.ID > record.ID && d.Service == record.Service && d.To == record.To && d.EpochTo > d.EpochFrom
+	})
 }
 
 // FailedStart returns the record of a failed start on a node, or nil if there is none or newer evidence has replaced it.
@@ -64,6 +75,19 @@ func (s *State) NodesByLastGrant(service string) []string {
 	for i := range s.Decisions {
 		if d := &s.Decisions[i]; d.Service == service && d.EpochTo > d.EpochFrom {
 			nodes = append(slices.DeleteFunc(nodes, func(n string) bool { return n == d.To }), d.To)
+		}
+	}
+	return nodes
+}
+
+// NodesLeft returns the nodes that a service left in its last n recorded failovers, most recently first.
+func (s *State) NodesLeft(service string, n int) []string {
+	var nodes []string
+	for i := len(s.Decisions) - 1; i >= 0 && n > 0; i-- {
+		if d := &s.Decisions[i]; d.Service == service && d.Kind == "failover" && d.EpochTo > d.EpochFrom && d.From != d.To {
+			if n--; !slices.Contains(nodes, d.From) {
+				nodes = append(nodes, d.From)
+			}
 		}
 	}
 	return nodes

@@ -69,6 +69,9 @@ func (c *Core) facts(v *service) *plan.Service {
 			out.Moves++
 		}
 	}
+	if out.Moves >= plan.RepeatedFailovers {
+		out.Left = c.st.NodesLeft(s.Name, out.Moves)
+	}
 	out.Searched = v.searched != 0 && c.now.Sub(v.searched) < within
 	out.Reports[c.self] = c.ownReport(v)
 	c.dataFacts(v, out)

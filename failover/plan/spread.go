@@ -12,13 +12,32 @@ import (
 // fullUse is the utilization of a node whose capacity is used completely.
 const fullUse = 10_000
 
+// RepeatedFailovers is the number of recent failovers after which a service prefers nodes that it has not just left.
+// Otherwise it could alternate between its first two nodes.
+const RepeatedFailovers = 2
+
+// lastPlace is the latest place in the order of preference that does not outweigh the other criteria of rank.
+const lastPlace = 99
+
+// turn returns the place of a node on which the service has failed. Such nodes take turns, whatever the node list and the load,
+// so that each of them is tried again.
+func (s *Service) turn(m *Member) (place int, takesTurns bool) {
+	switch {
+	case m == nil:
+	case len(s.Tried) > 0 && s.pastFailure(m.No) != "":
+		return 1 + slices.Index(s.Tried, m.Name), true
+	case slices.Contains(s.Left, m.Name):
+		return lastPlace - slices.Index(s.Left, m.Name), true
+	}
+	return 0, false
+}
+
 // score is rank, refined by load. Among nodes that are equally ready, a service with a load prefers the one that would be least utilized.
 // The node list decides the first start, ties, and the node of a service that others have to follow.
-// Nodes on which the service is expected to fail take turns instead, so that one that has been repaired is tried again.
 func (v *View) score(s *Service, m *Member, name string, place int) (string, int) {
-	takesTurns := m != nil && len(s.Tried) > 0 && s.pastFailure(m.No) != ""
+	turn, takesTurns := s.turn(m)
 	if takesTurns {
-		place = 1 + slices.Index(s.Tried, name)
+		place = turn
 	}
 	why, rank := v.rank(s, m, name, place)
 	if why != "" || s.Spec.Load == 0 || !s.hasRun() {
@@ -36,8 +55,10 @@ func (v *View) score(s *Service, m *Member, name string, place int) (string, int
 		}
 	}
 	use := min(used*fullUse/max(v.capacity(m), 1), fullUse)
-	if chosen || takesTurns {
+	if chosen {
 		use = 0 // later placements must not redirect a move that has begun
+	} else if takesTurns {
+		use = fullUse
 	}
 	readiness := (rank + place) / 100
 	return "", (readiness*(fullUse+1)+fullUse-use)*100 - place

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/test/bubble"
 )
@@ -199,6 +200,46 @@ func TestTheSearchEndsForAProgramThatKeepsExiting(t *testing.T) {
 		}
 		if n := failovers(all[0]); n == 0 || n > 4 {
 			w.Errorf("db failed over %d times, want 1 to 4", n)
+		}
+	})
+}
+
+// db becomes ready before each failure, so no failed start is recorded.
+func TestAFlappingServiceReachesANodeThatItHasNotLeft(t *testing.T) {
+	const loaded = "service \"x\" {\nnodes = [\"c\"]\nload = 10\nprocess \"p\" { start = [\"/bin/true\"] }\n}\n"
+	const db = pageCheck + "on_failure { restarts = 0 }\n"
+	for name, spec := range map[string]string{"listed last": checkedDB(db), "busiest": checkedDB(db+"load = 10\n") + loaded} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Run(t, func(w *bubble.World) {
+				all := w.Site("paris", "a", "b", "c")
+				all[0].Apply(onThreeNodes(spec))
+				wantActiveWithin(w, "a", 15*time.Second)
+				for i, next := range []string{"b", "a", "c"} {
+					if announced := all[i%2].Service("db").Standby; announced != next {
+						w.Errorf("before failure %d, the status names %q, want %s", i+1, announced, next)
+					}
+					all[i%2].Crash("db")
+					wantActiveWithin(w, next, 20*time.Second)
+				}
+			})
+		})
+	}
+}
+
+// Old decisions are discarded, so a node that has failed again needs a new record.
+func TestEachFailedStartIsRecorded(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		failWhen(w, "page", func(c bubble.Call) bool { return w.RunsOn("db") != c.Node })
+		a := failEverywhere(w, checkedDB(pageCheck))[0]
+		awaitRetry(w, func() bool { return failovers(a) == 5 })
+		var records []string
+		for _, d := range a.State().Decisions {
+			if d.Kind == state.KindStartTest {
+				records = append(records, d.To)
+			}
+		}
+		if want := []string{"b", "a", "c", "b"}; !slices.Equal(records, want) {
+			w.Errorf("failed starts were recorded on %v, want %v", records, want)
 		}
 	})
 }
