@@ -80,14 +80,13 @@ func (s *State) NodesByLastGrant(service string) []string {
 	return nodes
 }
 
-// NodesLeft returns the nodes that a service left in its last n recorded failovers, most recently first.
-func (s *State) NodesLeft(service string, n int) []string {
+// NodesThatGaveUp returns the nodes that have given a service up in a recorded failover after a time, most recently first.
+func (s *State) NodesThatGaveUp(service string, after int64) []string {
 	var nodes []string
-	for i := len(s.Decisions) - 1; i >= 0 && n > 0; i-- {
-		if d := &s.Decisions[i]; d.Service == service && d.Kind == "failover" && d.EpochTo > d.EpochFrom && d.From != d.To {
-			if n--; !slices.Contains(nodes, d.From) {
-				nodes = append(nodes, d.From)
-			}
+	for i := range slices.Backward(s.Decisions) {
+		d := &s.Decisions[i]
+		if d.Service == service && d.At > after && d.Kind == "failover" && d.Cause() == CauseGaveUp && !slices.Contains(nodes, d.From) {
+			nodes = append(nodes, d.From)
 		}
 	}
 	return nodes

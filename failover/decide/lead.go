@@ -70,7 +70,7 @@ func (c *Core) facts(v *service) *plan.Service {
 		}
 	}
 	if out.Moves >= plan.RepeatedFailovers {
-		out.Left = c.st.NodesLeft(s.Name, out.Moves)
+		out.FailedOn = c.st.NodesThatGaveUp(s.Name, c.wall-within.Milliseconds())
 	}
 	out.Searched = v.searched != 0 && c.now.Sub(v.searched) < within
 	out.Reports[c.self] = c.ownReport(v)

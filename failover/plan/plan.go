@@ -80,7 +80,7 @@ type Service struct {
 
 	StartFailed cluster.MemberSet // nodes on which its last start failed
 	Tried       []string          // nodes that it was granted to, least recently first; empty if no start has failed
-	Left        []string          // nodes that it has left within failovers_within, most recently first; empty below RepeatedFailovers
+	FailedOn    []string          // nodes that gave it up within failovers_within, most recently first; empty below RepeatedFailovers
 	Searched    bool              // within failovers_within, this node has skipped the pause at the failover limit, and the service has not worked here since
 	Detached    cluster.MemberSet // nodes whose replica is not replicating; known only on the active node
 

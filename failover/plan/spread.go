@@ -12,30 +12,10 @@ import (
 // fullUse is the utilization of a node whose capacity is used completely.
 const fullUse = 10_000
 
-// RepeatedFailovers is the number of recent failovers after which a service prefers nodes that it has not just left.
-// Otherwise it could alternate between its first two nodes.
-const RepeatedFailovers = 2
-
-// lastPlace is the latest place in the order of preference that does not outweigh the other criteria of rank.
-const lastPlace = 99
-
-// turn returns the place of a node on which the service has failed. Such nodes take turns, whatever the node list and the load,
-// so that each of them is tried again.
-func (s *Service) turn(m *Member) (place int, takesTurns bool) {
-	switch {
-	case m == nil:
-	case len(s.Tried) > 0 && s.pastFailure(m.No) != "":
-		return 1 + slices.Index(s.Tried, m.Name), true
-	case slices.Contains(s.Left, m.Name):
-		return lastPlace - slices.Index(s.Left, m.Name), true
-	}
-	return 0, false
-}
-
 // score is rank, refined by load. Among nodes that are equally ready, a service with a load prefers the one that would be least utilized.
-// The node list decides the first start, ties, and the node of a service that others have to follow.
+// The node list decides the first start, ties, and the node of a service that others have to follow. After failures, turn overrides both.
 func (v *View) score(s *Service, m *Member, name string, place int) (string, int) {
-	turn, takesTurns := s.turn(m)
+	turn, takesTurns := v.turn(s, m)
 	if takesTurns {
 		place = turn
 	}

@@ -243,3 +243,46 @@ func TestEachFailedStartIsRecorded(t *testing.T) {
 		}
 	})
 }
+
+// failTwice returns with db on a again, after it has failed over from a and from b.
+func failTwice(w *bubble.World, spec string, fail func(*bubble.Machine)) (a *bubble.Machine) {
+	all := w.Site("paris", "a", "b", "c")
+	all[0].Apply(spec)
+	wantActiveWithin(w, "a", 15*time.Second)
+	for i, next := range []string{"b", "a"} {
+		fail(all[i])
+		wantActiveWithin(w, next, 20*time.Second)
+	}
+	return all[0]
+}
+
+func TestAFlappingServiceDoesNotStopAnotherService(t *testing.T) {
+	for name, c := range map[string]struct{ db, x string }{
+		"dependent": {"", "nodes = [\"a\", \"b\"]\nrequires = [\"db\"]"},
+		"capacity":  {"load = 60\npriority = 90\n", "nodes = [\"c\"]\nload = 60\npriority = 10"},
+		"apart":     {"apart = [\"x\"]\npriority = 90\n", "nodes = [\"c\"]\npriority = 10"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Run(t, func(w *bubble.World) {
+				spec := onThreeNodes(checkedDB(pageCheck+"on_failure { restarts = 0 }\n"+c.db)) +
+					"service \"x\" {\n" + c.x + "\nprocess \"p\" { start = [\"/bin/true\"] }\n}\n"
+				w.Kill(failTwice(w, spec, func(m *bubble.Machine) { m.Crash("db") }))
+				wantActiveWithin(w, "b", 20*time.Second)
+				if w.RunsOn("x") == "" {
+					w.Error("x is down")
+				}
+			})
+		})
+	}
+}
+
+func TestLostNodesKeepTheirPlaceInTheNodeList(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		w.Kill(failTwice(w, onThreeNodes(checkedDB(pageCheck)), func(m *bubble.Machine) {
+			w.Kill(m)
+			time.Sleep(5 * time.Second)
+			m.Start()
+		}))
+		wantActiveWithin(w, "b", 10*time.Second)
+	})
+}
