@@ -64,6 +64,12 @@ func (l *lost) in(host string, words ...string) {
 	}
 }
 
+// webIs waits until the row of web shows the state on a host. The word alone could also match the text of an earlier incident.
+func (l *lost) webIs(host, state string) {
+	l.Helper()
+	l.in(host, "\nweb      "+state+" ")
+}
+
 // slowSpec is a service that takes two seconds to stop, from its first instant on, so that its states on the way can be seen: it does not heed the signal.
 const slowSpec = `
 service "slow" {
@@ -154,7 +160,8 @@ var ways = map[string]func(*lost){
 			return strings.Replace(s, `nodes = ["a", "b"]`, "nodes = [\"a\", \"b\"]\n  approvers = [\"root\"]", 1)
 		})
 		l.dies(nodeA)
-		l.in(nodeB, "failed", "after approval")
+		l.webIs(nodeB, "failed")
+		l.in(nodeB, "after approval")
 		l.out(0, nodeB, "SERVICE", "web")
 		l.in(nodeB, "active  b")
 		l.boots(nodeA)
@@ -165,7 +172,7 @@ var ways = map[string]func(*lost){
 		l.types(nodeA, "hanode member drain b")
 		l.sh(nodeB, "hanode member drain a --yes --timeout 3s") // nobody can take it: it stays where it is
 		l.sh(nodeA, "kill -9 $(cat /run/unit-hanode.pid)")
-		l.in(nodeB, "failed")
+		l.webIs(nodeB, "failed")
 		l.out(0, nodeB, "MEMBER", "b")
 		l.in(nodeB, "active  b")
 		l.sh(nodeA, "systemctl start hanode")
@@ -176,7 +183,8 @@ var ways = map[string]func(*lost){
 		l.stays(nodeA)
 		l.dies(nodeA)
 		l.boots(witnessHost)
-		l.in(nodeB, "failed")
+		l.webIs(nodeB, "unknown") // failed in JSON, but a may still be serving
+		l.in(nodeB, "DOWN until a returns")
 		l.out(0, nodeB, "SERVICE", "web", "MEMBER", "b", "--accept-loss", "--accept-loss --yes --i-have-verified-off a")
 		l.in(nodeB, "active  b")
 		l.boots(nodeA)
