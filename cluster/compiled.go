@@ -85,11 +85,15 @@ type ServiceSpec struct {
 	Drill         *DrillSpec    `json:"drill,omitempty"`
 	Backups       []BackupSpec  `json:"backups,omitempty"`
 	Alerts        []AlertSpec   `json:"alerts,omitempty"`
+
+	Replication *ReplicationSpec `json:"replication,omitempty"`
 }
 
-// HasData says that the service has a volume or a region, so that only an in-sync member may be granted it. How a region's checkpoints are made does
+// HasData says that the service has a volume, a region or a replication block, so that only an in-sync member may be granted it. How a region's checkpoints are made does
 // not matter: one that has returned is held by every in-sync member.
-func (s *ServiceSpec) HasData() bool { return len(s.Volumes) > 0 || len(s.Memories) > 0 }
+func (s *ServiceSpec) HasData() bool {
+	return len(s.Volumes) > 0 || len(s.Memories) > 0 || s.Replication != nil
+}
 
 // Process returns the named process, or nil.
 func (s *ServiceSpec) Process(name string) *ProcessSpec {

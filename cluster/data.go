@@ -124,6 +124,7 @@ type Copy struct {
 	LagMs     int64    `json:"lag_ms"`           // age of the first operation that it lacks; at another site: how old it is at least
 	Failed    string   `json:"failed,omitempty"` // it cannot hold more, and why
 	Why       string   `json:"why,omitempty"`    // it does not follow now, in its own words
+	Drop      string   `json:"drop,omitempty"`   // why a database must leave the in-sync set; it follows "the replica on NODE"
 	Resync    *Resync  `json:"resync,omitempty"`
 	Remote    bool     `json:"remote,omitempty"`     // at another site
 	AgeMs     int64    `json:"age_ms,omitempty"`     // ... everything that was acknowledged up to so long ago is in it; -1: not known

@@ -114,6 +114,8 @@ func (s *Service) MayHold(g *Group, to Holder) Result {
 		return NotInSync
 	case s.Epoch == 0: // nobody has written yet: no reboot can have lost anything
 		return Accepted
+	case s.Durable:
+		return Accepted
 	}
 	for _, b := range s.Boots {
 		if b.Node == to.Node && b.Boot == a.Boot {
@@ -126,7 +128,7 @@ func (s *Service) MayHold(g *Group, to Holder) Result {
 // AllRebooted says that every member that was in sync runs in another boot of its host than then: what was not fsynced is gone everywhere, and
 // nobody could be granted the service any more. A member whose new run the log has not admitted counts as in its old boot.
 func (s *Service) AllRebooted(g *Group) bool {
-	if !s.Data || s.InSync == 0 || s.Epoch == 0 {
+	if !s.Data || s.Durable || s.InSync == 0 || s.Epoch == 0 {
 		return false
 	}
 	for _, n := range s.InSync.List() {
@@ -217,7 +219,7 @@ func (s *Service) Force(g *Group, c ForceGrant) Result {
 		return r
 	}
 	s.setBoot(c.To.Node, g.Admission(c.To.Node).Boot)
-	s.Heir = 0
+	s.InSync, s.Heir = 0, 0
 	s.grant(g, c.Grant)
 	s.Forced = s.Epoch
 	return Accepted
@@ -225,8 +227,8 @@ func (s *Service) Force(g *Group, c ForceGrant) Result {
 
 func (s *Service) grant(g *Group, c Grant) {
 	s.Epoch = ticket.InTerm(s.Epoch, s.Ticket.Term) + 1
-	s.Holder = c.To
 	s.InSync, s.Heir = s.keptInSync(c).With(c.To.Node), 0
+	s.Holder = c.To
 	s.keepBoots()
 	s.Gen = ticket.InTerm(s.Gen, s.Ticket.Term) + 1
 	s.Sticky = false

@@ -133,6 +133,8 @@ type Service struct {
 	Unclean  Holder `pb:"16" json:",omitzero"`
 	// Heir is the target of a site move that has brought a second replica in sync with it. The first Grant clears it.
 	Heir cluster.MemberNo `pb:"20" json:",omitempty"`
+	// Durable says that the service has a replication block. Its replicas acknowledge only what is on disk, so a reboot loses nothing (N3).
+	Durable bool `pb:"30" json:",omitempty"`
 }
 
 // Clone returns a copy that shares nothing with s.

@@ -76,6 +76,9 @@ func (s *Service) ChangeTicket(g *Group, c ticket.Command) Result {
 // keptInSync returns the members that stay in sync at a Grant. Only the first Grant of a term keeps any, because no
 // tenure has written to one of the identical replicas yet (T17).
 func (s *Service) keptInSync(c Grant) cluster.MemberSet {
+	if s.Durable && c.To.Node == s.Holder.Node && !s.Sticky { // the same primary continues its log (N3)
+		return s.InSync
+	}
 	if c.To.Node != s.Heir || len(c.Reports) > 0 {
 		return 0
 	}

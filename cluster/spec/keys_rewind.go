@@ -53,6 +53,7 @@ func (d *decoder) rewind(s *cluster.Spec, sv *cluster.ServiceSpec) {
 				d.refer(sv, "/hook/"+h.Name+"/at", "the hook would never run, because bookmarks require a rewind block", "add rewind {}, or remove the hook")
 			}
 		}
+	case sv.Replication != nil: // refused with an alternative by the replication block
 	case len(sv.Volumes) == 0:
 		d.refer(sv, "/rewind", "the service has no volume to archive", "add a volume, or remove the rewind block")
 	case sv.Volumes[0].Backing != "":

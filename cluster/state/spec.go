@@ -106,7 +106,7 @@ func (s *State) bury(v Service) {
 // countFiles notes that a service has got volumes or lost them. Below countsFiles nothing but the present spec may decide.
 func (s *State) countFiles(v *Service) {
 	spec := s.compiled.Service(v.Name)
-	if has := spec != nil && len(spec.Volumes) > 0; has != (v.Files%2 == 1) {
+	if has := spec != nil && (len(spec.Volumes) > 0 || spec.Replication != nil); has != (v.Files%2 == 1) {
 		v.Files++
 	}
 	if s.FeatureLevel < countsFiles {
@@ -184,7 +184,7 @@ func (s *State) refreshEligible() {
 		if spec.HasData() && (!v.Lock.Data || v.Lock.InSync == 0) && !v.Lock.Ticket.Elsewhere() {
 			s.withData(v, spec)
 		}
-		v.Lock.Data = spec.HasData()
+		v.Lock.Data, v.Lock.Durable = spec.HasData(), spec.Replication != nil
 		s.countFiles(v)
 		s.requireFence(v, spec)
 		v.Lock.Eligible = 0

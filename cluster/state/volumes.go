@@ -14,7 +14,7 @@ func (s *State) degradeForVolumes(next *cluster.Spec) {
 	for i := range s.Services {
 		v := &s.Services[i]
 		v.Lock.Heir = 0 // T17 was decided for the volumes and modes of the old spec
-		if l := &v.Lock; cluster.ChangesVolumes(s.compiled.Service(v.Name), next.Service(v.Name)) && l.Holder.Node != 0 && l.InSync.Has(l.Holder.Node) {
+		if l := &v.Lock; cluster.ChangesInSync(s.compiled.Service(v.Name), next.Service(v.Name)) && l.Holder.Node != 0 && l.InSync.Has(l.Holder.Node) {
 			l.Degrade(lock.Degrade{Epoch: l.Epoch, Gen: l.Gen, Out: l.InSync})
 		}
 	}

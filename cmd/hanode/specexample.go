@@ -54,7 +54,7 @@ func runSpecExample(e *env, name string, nodes, vips []string) error {
 		}
 		return e.Print(map[string]any{"examples": all}, func(w io.Writer) {
 			for _, x := range all {
-				fmt.Fprintf(w, "%-10s %s\n", x.Name, x.Title)
+				fmt.Fprintf(w, "%-20s %s\n", x.Name, x.Title)
 			}
 			e.Next("hanode spec example " + all[0].Name)
 		})

@@ -39,6 +39,11 @@ func (c *credentials) assume() syscall.Errno {
 	return caps
 }
 
+// DialAs connects to a Unix socket as the named user, if the daemon runs as root.
+func DialAs(ctx context.Context, name, path string) (net.Conn, error) {
+	return dialLocallyAs(name, new(net.Dialer).DialContext)(ctx, "unix", path)
+}
+
 // dialAs connects to a Unix socket as a user: the kernel tells the server who the connecting thread was (SO_PEERCRED).
 //
 // The thread keeps CAP_IPC_LOCK. The daemon locks all future mappings, and the Go runtime may need one on any thread. Without the capability,

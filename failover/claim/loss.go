@@ -5,6 +5,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/plan"
+	"github.com/hanode/hanode/internal/base/human"
 )
 
 // Loss says which writes a promotion may lose.
@@ -20,6 +21,7 @@ type extent int
 const (
 	anyWrites extent = iota
 	unsyncedWrites
+	asyncCommits
 	noWrites
 	notStored // hanode stores no data for the service, and nothing suggests that the service has any
 )
@@ -37,6 +39,8 @@ func (l Loss) Forecast() string {
 	switch l.extent {
 	case noWrites:
 		return "No acknowledged write is lost."
+	case asyncCommits:
+		return "No synchronous commit is lost."
 	case unsyncedWrites:
 		return "No fsynced write is lost. Writes that were not fsynced may be lost."
 	}
@@ -79,6 +83,10 @@ func (p Promotion) Loss() Loss {
 		return Loss{text: "unknown, because the service was removed and applied again; the decision of that apply names anything that was discarded"}
 	case p.NeverServed && p.LostOnArrival != "":
 		return Loss{text: p.LostOnArrival}
+	case s.Replication.Async() && !p.SameNode && !p.Flushed && !p.NeverServed:
+		return Loss{text: "possibly the commits of the last " + human.Duration(s.Replication.MaxLoss()) + ", because replication is asynchronous"}
+	case s.Replication != nil: // a session can turn synchronous_commit off
+		return Loss{asyncCommits, "no synchronous commits"}
 	case ReplicatesItself(s):
 		return Loss{text: "unknown, because " + OwnReplication}
 	case p.Stale:

@@ -208,6 +208,9 @@ func (c *Core) pushed(v *service, g *Granted) {
 	if s == nil || !s.Lock.Data || g.Gen == 0 || g.Epoch <= v.data.told.Epoch || c.cfg.Role != cluster.RoleNode {
 		return
 	}
+	if s.Lock.Durable && g.To != c.me() { // a standby must know of every forced promotion before it follows (N7)
+		return
+	}
 	f := v.data.told
 	f.Service, f.Self, f.HasData, f.Files = v.no, c.me().Run(), true, s.Files
 	f.Epoch, f.Gen, f.Holder, f.InSync = g.Epoch, g.Gen, g.To.Run(), g.Standbys.With(g.To.Node)
@@ -265,6 +268,8 @@ func (c *Core) lost(v *service, n cluster.MemberNo) string {
 	wait := r.waiting(c.now)
 	beats := 3 * c.renewEvery()
 	switch {
+	case r.Drop != "":
+		return "the replica on " + name + " " + r.Drop
 	case r.Failed != "":
 		return fmt.Sprintf("%s cannot store further writes: %s", name, r.Failed)
 	case own >= beats && (wait > 0 || own >= lostStream):
@@ -403,7 +408,7 @@ func (c *Core) onCaughtUp(e CaughtUp) {
 		return
 	}
 	d.waits = d.waits.With(e.Member) // the source waits for it, whatever comes of this
-	if e.Part || cluster.ChangesVolumes(e.Terms, c.spec(v)) || !s.Lock.Eligible.Has(e.Member) || d.entering.Has(e.Member) || d.degrading {
+	if e.Part || cluster.ChangesInSync(e.Terms, c.spec(v)) || !s.Lock.Eligible.Has(e.Member) || d.entering.Has(e.Member) || d.degrading {
 		return
 	}
 	d.entering = d.entering.With(e.Member)

@@ -141,6 +141,7 @@ type Release struct {
 	Flushed bool                `pb:"10"` // the volumes were drained before the tenure ended
 
 	MissingPage bool `pb:"11"` // see Health
+	Behind      bool `pb:"12"` // see Drained
 }
 
 // Granted tells at once what the log will tell a little later.
@@ -374,6 +375,7 @@ type Drained struct {
 	Epoch   cluster.Epoch
 	Try     uint64
 	Err     error
+	Behind  bool // the standbys of a database in mode async may be missing commits
 }
 
 // Lowered answers Lower. An error means that a gate may still pass packets until the deadline of before.
@@ -436,6 +438,7 @@ type Order struct {
 	at      cluster.Instant
 	to      cluster.MemberNo
 	flush   flushState
+	behind  bool        // see Drained
 	failed  FailedStart // when the move began; the service may become ready while its hooks run
 
 	stickyAt cluster.Instant // when the service was last seen to be sticky during the move; 0: never

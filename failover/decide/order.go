@@ -84,7 +84,7 @@ func (c *Core) onDrained(e Drained) {
 		c.abort(v, e.Err)
 		return
 	}
-	v.drained = c.now
+	v.drained, v.order.behind = c.now, e.Behind
 	c.goOn(v)
 }
 
@@ -129,7 +129,7 @@ func (c *Core) goOn(v *service) {
 	}
 	v.closing, v.closeOf, v.closedAt, v.deadline, v.lost = true, v.holder.Epoch, c.now, 0, o.at
 	v.releasing = &Release{Service: v.no, Epoch: v.holder.Epoch, Inc: c.cfg.Inc, To: o.to, What: clip(o.What, 20), By: clip(o.By, 100),
-		MissingPage: v.missingPage, Reason: clip(o.Reason, 300), Why: clip(o.Reason, 300), Flushed: true}
+		MissingPage: v.missingPage, Reason: clip(o.Reason, 300), Why: clip(o.Reason, 300), Flushed: true, Behind: o.behind}
 	c.do(Close{Service: v.no, Epoch: v.holder.Epoch, Why: o.What + " requested by " + o.By, Planned: true})
 	if o.to != 0 && o.to != c.self {
 		c.recordFailedStart(v, s, o)
@@ -178,6 +178,9 @@ func Patience(s *cluster.ServiceSpec, starting bool) time.Duration {
 		if starting {
 			d += s.Processes[i].StartTimeout
 		}
+	}
+	if s.Replication != nil {
+		d += cluster.HandoverCheckpoint + cluster.HandoverDrain
 	}
 	for i := range s.Hooks {
 		if s.Hooks[i].At == "before-stop" {

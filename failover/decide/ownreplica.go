@@ -133,7 +133,8 @@ func (c *Core) proposeOnce(pending *bool, cmd *state.Command) {
 const openWithin = 2 * time.Minute
 
 func (c *Core) tendReplica(v *service) {
-	if v.holder.Renews() || c.replicaState(v) != cluster.ReplicaClosed {
+	// The standbys of a stopped database are closed until it is started.
+	if s := c.rec(v); v.holder.Renews() || c.replicaState(v) != cluster.ReplicaClosed || s != nil && s.Lock.Durable && s.Stopped {
 		v.data.closedAt = 0
 	} else if v.data.closedAt == 0 {
 		v.data.closedAt = c.now
@@ -169,6 +170,8 @@ func (c *Core) reportReplica(v *service, r *plan.Report) {
 		r.OpenError = v.data.replicas[c.self].Failed
 	case r.Replica == cluster.ReplicaClosed && v.data.closedAt != 0 && c.now.Sub(v.data.closedAt) >= openWithin:
 		r.Replica = cluster.ReplicaFailed
+	case r.Replica == cluster.ReplicaClosed && !r.Serving && c.rec(v) != nil && c.rec(v).Lock.Durable: // its recovery can take minutes
+		r.Ready = false
 	case r.Replica == cluster.ReplicaDistrusted && c.st.FeatureLevel < cluster.LevelEvidence:
 		r.Replica, r.Ready, r.Unhealthy = cluster.ReplicaFailed, false, true
 	case r.Replica == cluster.ReplicaDistrusted:

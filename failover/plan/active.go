@@ -283,6 +283,8 @@ func (v *View) untilInSync(s *Service, to *Member) string {
 		return "check power and network on " + to.Name + ", then " + wait
 	case s.Reports[to.No].Replica == cluster.ReplicaDistrusted:
 		return "run hanode alarm list to see how to repair the replica on " + to.Name + ", which was changed outside hanode"
+	case s.Detached.Has(to.No) && s.Spec.Replication != nil:
+		return "see hanode status " + s.Name + " for why " + to.Name + " is not replicating, then " + wait
 	case s.Detached.Has(to.No):
 		return fmt.Sprintf("see hanode alarm list for why %[1]s is not replicating. If it was disconnected, run hanode volume connect %[2]s --node %[1]s. Then %[3]s", to.Name, s.Name, wait)
 	case !v.Silent(s.Lock.Holder.Node):

@@ -109,7 +109,7 @@ func (s *Service) hasRun() bool { return s.Lock.Holder.Inc != 0 }
 
 // Async reports whether a volume of the service acknowledges writes before a replica has them.
 func (s *Service) Async() bool {
-	return s.Spec != nil && slices.ContainsFunc(s.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "async" })
+	return s.Spec != nil && (s.Spec.Replication.Async() || slices.ContainsFunc(s.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "async" }))
 }
 
 // NeverInSync reports whether all volumes of a service are asynchronous. Waiting for a standby to be in sync would never end.

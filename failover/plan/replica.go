@@ -14,7 +14,7 @@ func VouchesForReplicas(l *lock.Service) bool {
 }
 
 func (s *Service) needsOpenReplica() bool {
-	return len(s.Spec.Volumes) > 0 && VouchesForReplicas(s.Lock)
+	return (len(s.Spec.Volumes) > 0 || s.Spec.Replication != nil) && VouchesForReplicas(s.Lock)
 }
 
 // holderLostReplica reports whether the last active node's replica cannot be opened, is distrusted or was remounted.
@@ -33,6 +33,9 @@ func (v *View) HolderVerified(s *Service) bool {
 // unusableReplica returns why another node must be chosen instead of m, or "".
 func (s *Service) unusableReplica(m *Member) string {
 	if r := s.Reports[m.No]; s.needsOpenReplica() && r.Replica == cluster.ReplicaFailed {
+		if s.Spec.Replication != nil {
+			return m.Name + " has no usable database (" + orElse(r.OpenError, "see hanode status "+s.Name) + ")"
+		}
 		return m.Name + " has not been able to open its replica (" + orElse(r.OpenError, "see hanode volume status "+s.Name) + ")"
 	}
 	return ""

@@ -20,7 +20,7 @@ const (
 
 // EffectOf compares two specs of a service. The regions of a standby begin anew for the next grant.
 func EffectOf(old, new *cluster.ServiceSpec, active bool) Effect {
-	if cluster.ChangesVolumes(old, new) {
+	if cluster.ChangesInSync(old, new) {
 		return NeedsNewService
 	}
 	out := TakesOver

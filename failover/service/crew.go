@@ -29,6 +29,8 @@ type crew struct {
 	now   Supervisor
 	next  chan successor
 	ended chan struct{} // Run has returned
+
+	around func(ctx context.Context, role string, start func() error) error // replaces each start; may be nil
 }
 
 type successor struct {
@@ -85,7 +87,11 @@ func (c *crew) present() Supervisor {
 }
 
 func (c *crew) Start(ctx context.Context, role string, e cluster.Epoch) error {
-	return c.present().Start(ctx, role, e)
+	start := func() error { return c.present().Start(ctx, role, e) }
+	if c.around != nil {
+		return c.around(ctx, role, start)
+	}
+	return start()
 }
 func (c *crew) Demote(ctx context.Context, e cluster.Epoch) error { return c.present().Demote(ctx, e) }
 func (c *crew) Stop(ctx context.Context) error                    { return c.present().Stop(ctx) }

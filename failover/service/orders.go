@@ -83,14 +83,14 @@ func (s *Runner) carryOutOrders(ctx context.Context) (err error) {
 	procCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	go func() { done <- s.procs.Run(procCtx) }()
+	var data sync.WaitGroup
+	dataCtx, end := context.WithCancel(context.WithoutCancel(ctx))
+	defer func() { end(); data.Wait() }() // after the processes
 	if s.data != nil {
-		held := make(chan struct{})
-		dataCtx, end := context.WithCancel(context.WithoutCancel(ctx))
-		go func() {
-			defer close(held)
-			s.data.Run(dataCtx)
-		}()
-		defer func() { end(); <-held }() // after the processes
+		data.Go(func() { s.data.Run(dataCtx) })
+	}
+	if s.replicator != nil {
+		data.Go(func() { s.replicator.Run(dataCtx) })
 	}
 	for {
 		select {
@@ -112,11 +112,19 @@ func (s *Runner) carryOut(ctx context.Context, o any) {
 	}
 	switch o := o.(type) {
 	case orderOpen:
+		s.inTenure = true
 		s.startTenure(ctx, o)
 	case orderClose:
+		s.inTenure = false
 		s.endTenure(ctx, o)
+	case orderDatabase:
+		s.controlStandby(ctx, o)
 	case orderPrepare:
-		s.w.Step(decide.Drained{Service: s.No, Epoch: o.epoch, Try: o.try, Err: s.makeReadyToMove(ctx, o)})
+		behind, err := s.drainDatabase(ctx, o)
+		if err == nil {
+			err = s.makeReadyToMove(ctx, o)
+		}
+		s.w.Step(decide.Drained{Service: s.No, Epoch: o.epoch, Try: o.try, Err: err, Behind: behind})
 	case orderRest:
 		s.restUnderLease(ctx)
 		close(o.done)

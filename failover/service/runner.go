@@ -75,6 +75,8 @@ type Runner struct {
 	procs Supervisor
 	data  Data // nil: it has neither volumes nor regions
 
+	replicator Replicator // nil: it has no replication block
+
 	wishes
 	tenure
 	queue
@@ -114,6 +116,7 @@ type course struct {
 	hooksRan  atomic.Bool   // a hook has run in the service's cgroup, and may have left processes there
 	marking   sync.Mutex    // held while a bookmark is set
 	unclaimed bool          // the last attempt to assign the addresses failed, or its before-announce hook did
+	inTenure  bool          // startTenure has run, and endTenure has not
 	prepared  bool          // prepare has begun, and neither the end nor restore has followed
 }
 

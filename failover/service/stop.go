@@ -35,7 +35,7 @@ func (s *Runner) makeReadyToMove(ctx context.Context, o orderPrepare) error {
 	if o.sync {
 		return s.stopForShutdown(ctx)
 	}
-	if !s.Spec().Hot() || o.stop {
+	if !s.Spec().Hot() || o.stop || s.replicator != nil {
 		stop := s.procs.Stop
 		// A database cannot finish its shutdown on a full disk, and would wait for space while it serves nobody.
 		if !o.stop && s.Needs.noRoom(s.w.Now()) != "" {
@@ -139,7 +139,7 @@ func (s *Runner) restUnderLease(ctx context.Context) {
 	if err := s.drainData(ctx); err != nil {
 		s.w.Log.Warn("the service is stopping with writes still pending", "service", s.Name, "err", err)
 	} else {
-		s.flushed = true
+		s.flushed = !s.Spec().Replication.Async()
 	}
 	s.runHooks(ctx, "after-stop", nil)
 }
@@ -179,7 +179,7 @@ func (s *Runner) endTenure(ctx context.Context, o orderClose) {
 			s.w.Log.Warn("cannot close the sockets on the virtual IPs", "service", s.Name, "err", e)
 		}
 	}
-	if o.planned && err == nil && s.Spec().Hot() && s.data == nil && s.allRunning() {
+	if o.planned && err == nil && s.Spec().Hot() && s.data == nil && s.replicator == nil && s.allRunning() {
 		if e := s.demoteProcesses(ctx, o.epoch); e == nil {
 			s.runHooks(ctx, "after-stop", nil)
 			if s.allRunning() {

@@ -36,7 +36,7 @@ func (s *Runner) beginTimeline(o orderOpen) {
 	s.openedAt, s.readyAt, s.steps, s.claimedAt, s.told = o.at, 0, nil, 0, state.Decision{}
 	s.zero = o.at.Add(-o.since)
 	// The checks of a hot standby may pass before its promote command has succeeded.
-	promotes := slices.ContainsFunc(s.Spec().Processes, func(p cluster.ProcessSpec) bool { return len(p.Promote) > 0 })
+	promotes := s.replicator != nil || slices.ContainsFunc(s.Spec().Processes, func(p cluster.ProcessSpec) bool { return len(p.Promote) > 0 })
 	s.health = healthState{up: s.health.up && s.Spec().Hot() && !promotes}
 	s.checks, s.outage, s.pending, s.hasServed = nil, outage{}, false, false
 }

@@ -200,6 +200,8 @@ type Service struct {
 	Remote            *RemoteReplica   `json:"remote,omitempty"`           // with two sites, unless it is stopped
 	Remedy            *Remedy          `json:"remedy,omitempty"`           // it is down, or may be, and does not start without this command
 
+	Replication *Replication `json:"replication,omitempty"` // with a replication block
+
 	OwnerState string `json:"owner_state,omitempty"` // if it is away: its state at the site that owns it, if that site has reported one
 
 	RestartPending bool `json:"restart_pending,omitempty"` // the reporting node has yet to restart it for a spec change

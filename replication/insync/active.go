@@ -110,7 +110,7 @@ func (a *Active) SetFacts(now cluster.Instant, f Facts) []Action {
 			a.out = append(a.out, Turned{f.Epoch, f.Gen})
 		}
 	}
-	if a.flag != (Flag{}) && (f.Gen > a.flag.Gen && !f.Sticky || f.Holder == a.self && f.Alone == 0) {
+	if a.flag.Obsolete(&f, a.self) {
 		a.flag, a.flagStored = Flag{}, false
 		a.out = append(a.out, StoreAlone{})
 	}

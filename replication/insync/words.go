@@ -177,6 +177,11 @@ type Flag struct {
 	Gen   cluster.Generation `json:"gen"`
 }
 
+// Obsolete reports whether a flag is set, and the log has recorded what it stands for.
+func (flag Flag) Obsolete(f *Facts, self Run) bool {
+	return flag != (Flag{}) && (f.Gen > flag.Gen && !f.Sticky || f.Holder == self && f.Alone == 0)
+}
+
 // History and Fork are those of the data path's words.
 type History = replication.History
 

@@ -55,6 +55,15 @@ func mayHaveGivenUpWrites(h replication.History) bool {
 	return false
 }
 
+// examineNative handles an affected database that reported its state.
+func (s *assessment) examineNative(r *Replica) {
+	if k := s.current(r); k != nil && r.Distrusted == "" {
+		add(&s.answer.Proof, k.Node)
+	} else {
+		s.uncovered = append(s.uncovered, r)
+	}
+}
+
 // examine handles an affected replica that reported its state.
 func (s *assessment) examine(r *Replica) {
 	loss := Loss{Node: r.Node}

@@ -71,6 +71,11 @@ type Replica struct {
 	// without a log entry, so this is evidence only for a planned move, which that node checks again.
 	WaitsFor []string `json:"waits_for,omitempty"`
 
+	// Native: a database replicates this data itself. It has no history to compare, so only Active and InSync are evidence.
+	Native bool `json:"native,omitempty"`
+	// Drains lists the standbys of a database in mode async that a planned move brings up to date before it proceeds.
+	Drains []string `json:"drains,omitempty"`
+
 	Divergent []DivergentSet `json:"divergent,omitempty"`
 
 	Disks []Disk `json:"disks,omitempty"` // of each volume; none: unknown
@@ -217,7 +222,9 @@ func Assess(inv Inventory, act Action) Answer {
 		}
 	}
 	for _, r := range s.affected {
-		if r.Reachable {
+		if r.Reachable && r.Native {
+			s.examineNative(r)
+		} else if r.Reachable {
 			s.examine(r)
 		} else {
 			s.infer(r)

@@ -32,6 +32,8 @@ func (s *assessment) sentence() string {
 			parts = append(parts, fmt.Sprintf("the replica on %s is damaged and may have writes of %s that no other replica has", r.Node, a.Service))
 		} else if r.IsPinnedWithStandby(s.act) {
 			parts = append(parts, fmt.Sprintf("%s is pinned to %s, which may continue without its standby at any time", a.Service, r.Node))
+		} else if r.Reachable && r.Native && !r.Active {
+			parts = append(parts, fmt.Sprintf("%s may have commits of %s that no remaining replica has", r.Node, a.Service))
 		} else if r.Reachable {
 			parts = append(parts, fmt.Sprintf("%s is writing to %s and no remaining replica is in sync", r.Node, a.Service))
 		} else {

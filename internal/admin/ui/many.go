@@ -165,7 +165,7 @@ func problemOf(v *api.Service) string {
 		v.Remedy != nil, v.SwitchoverAt != nil, len(v.Avoids) > 0,
 		slices.ContainsFunc(v.Jobs, func(j api.Job) bool { return j.Failing || j.Overdue }),
 		slices.ContainsFunc(v.Checks, func(c api.Check) bool { return c.State != "ok" && c.State != "unknown" }),
-		slices.ContainsFunc(v.Volumes, func(x api.Volume) bool { return len(x.SetAside) > 0 })})
+		slices.ContainsFunc(v.Volumes, func(x api.Volume) bool { return len(x.SetAside) > 0 }) || v.Replication != nil && len(v.Replication.Divergent) > 0})
 }
 
 // groupedServices draws one row for each problem, and the details of the first ones.

@@ -255,6 +255,7 @@ func beside(w io.Writer, s *api.Status, v *api.Service, o Options) {
 	virtualMACs(w, v, o)
 	volumes(w, v, o)
 	regions(w, v, o)
+	databases(w, v, o)
 	why(w, v, o)
 	remedy(w, v.Remedy, o)
 	parts(w, s, v, o)

@@ -10,9 +10,12 @@ import (
 // reportSeq is shared by all services, because a change of the spec can replace the Copy of one.
 var reportSeq atomic.Uint64
 
+// NextReport returns the next value of decide.OwnReplica.Seq.
+func NextReport() uint64 { return reportSeq.Add(1) }
+
 // ownReplica returns the report for the core, which the caller sends after it has released mu. For before, see decide.OwnReplica.
 func (v *Copy) ownReplica(before *cluster.Facts) decide.OwnReplica {
-	r := decide.OwnReplica{Service: v.No, Seq: reportSeq.Add(1), Before: before, Async: v.runsAsync(), Alone: v.last.Alone}
+	r := decide.OwnReplica{Service: v.No, Seq: NextReport(), Before: before, Async: v.runsAsync(), Alone: v.last.Alone}
 	switch {
 	case v.server == nil && !v.since.IsZero():
 		r.State = cluster.ReplicaFailed

@@ -18,8 +18,9 @@ import (
 type Service struct {
 	Runner *service.Runner
 	Data   *data.Copy
-	Ending *service.Runner // a runner that was taken down, until its successor exists
-	Unmade error           // why the node cannot create the service
+	Facts  func(decide.Facts) // of a database that replicates its own data
+	Ending *service.Runner    // a runner that was taken down, until its successor exists
+	Unmade error              // why the node cannot create the service
 }
 
 // Node is where the services are.
@@ -77,8 +78,10 @@ func Do(n Node, a decide.Action) {
 			r.OrderStandby()
 		}
 	case decide.FactsChanged:
-		if d := n.Service(a.Facts.Service).Data; d != nil {
-			d.SetFacts(a.Facts)
+		if s := n.Service(a.Facts.Service); s.Data != nil {
+			s.Data.SetFacts(a.Facts)
+		} else if s.Facts != nil {
+			s.Facts(a.Facts)
 		}
 	case decide.GoAlone:
 		if d := n.Service(a.Service).Data; d != nil {

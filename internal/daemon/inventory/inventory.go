@@ -152,7 +152,7 @@ func loggedReplicas(c *snapshot.Snapshot, service string) loss.Inventory {
 			continue
 		}
 		// Without a quorum the log may be stale. A sticky active may have continued alone without recording it.
-		inSync = inSync && quorum && c.Joined() && !away && (holder || !lock.Sticky)
+		inSync = inSync && quorum && c.Joined() && !away && (holder || !lock.Sticky && !spec.Replication.Async())
 		inv.Replicas = append(inv.Replicas, loss.Replica{Site: membership.SiteOf(st), Node: m.Name, Holder: holder && !away, InSync: inSync,
 			Unconfirmed: lock.Ticket.Holds() && !st.Confirmed(s)})
 	}
@@ -173,6 +173,8 @@ func (b *Surveyor) OwnReplica(ctx context.Context, service string) loss.Replica 
 	r := loss.Replica{Why: cmp.Or(b.Local.Unmade(service), "the service is not set up on that node")}
 	if run := b.Local.Service(service); run != nil && run.Copies() != nil {
 		r = run.Copies().Replica(ctx)
+	} else if run != nil && run.Database() != nil {
+		r = run.Database().Replica()
 	}
 	c := b.Cluster.Detail(service)
 	r.Site, r.Node = membership.SiteOf(c.State()), b.Self
@@ -187,7 +189,7 @@ func (b *Surveyor) OwnReplica(ctx context.Context, service string) loss.Replica 
 	if f.Rebooted && f.InSync.Len() > 1 || r.Distrusted != "" {
 		r.InSync = false
 	}
-	if r.Active && r.InSync && f.Sticky && f.Alone == 0 {
+	if r.Active && r.InSync && f.Sticky && f.Alone == 0 && r.Drains == nil {
 		for _, n := range f.InSync.List() {
 			r.WaitsFor = append(r.WaitsFor, c.State().MemberName(n))
 		}

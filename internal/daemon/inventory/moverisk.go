@@ -32,7 +32,7 @@ func (b *Surveyor) MoveRisk(ctx context.Context, moves ...Move) api.Risk {
 		inv.Replicas = slices.DeleteFunc(inv.Replicas, func(r loss.Replica) bool {
 			return r.Node != m.From && r.Node != m.To && (m.To != "" || r.Site != own)
 		})
-		for _, node := range inv.Find(m.From).WaitsFor {
+		for _, node := range slices.Concat(inv.Find(m.From).WaitsFor, inv.Find(m.From).Drains) {
 			if r := inv.Find(node); r != nil && r.Following {
 				r.InSync = true
 			}

@@ -40,7 +40,14 @@ type Service interface {
 	CheckWith(*agent.Deps)                     // what its checks need of it
 	AroundMark(ctx context.Context, name string, mark func() error) (marked bool, err error)
 	Copies() Copies     // nil: it has no data
+	Database() Database // nil: it has no replication block
 	WhyUnready() string // "": this node has what a takeover needs
+}
+
+// Database is this node's replica of a database that replicates its own data.
+type Database interface {
+	Status() *api.Replication
+	Replica() loss.Replica
 }
 
 // Copies are this node's copies of a service's volumes and regions.

@@ -24,7 +24,7 @@ func (n *Node) handOver() {
 	n.incidents.With((*incident.Tracker).Stopping)
 	stops := n.stopsWithin()
 	within := handOverTime + stops
-	if slices.ContainsFunc(n.list(), func(s *hosted) bool { return s.vol != nil && s.IsActive() }) {
+	if slices.ContainsFunc(n.list(), func(s *hosted) bool { return s.Spec().HasData() && s.IsActive() }) {
 		within += syncTime // a standby can also fall behind during the handover
 	}
 	n.m.Step(decide.ShuttingDown{})

@@ -23,6 +23,7 @@ import (
 type hosted struct {
 	*service.Runner
 	vol   *data.Copy            // nil: it has no data
+	db    *database             // nil: it has no replication block
 	names sync.Map              // the name.State of each DNS name that is kept here
 	over  chan struct{}         // closed when its runner has ended, and everybody was told
 	ports atomic.Pointer[ports] // on which it listens where it is active; nil: nobody has said so

@@ -58,7 +58,9 @@ func (d dispatchNode) Service(no cluster.ServiceNo) dispatch.Service {
 	defer d.n.mu.Unlock()
 	out := dispatch.Service{Unmade: d.n.unmade[no]}
 	if s := d.n.services[no]; s != nil {
-		out.Runner, out.Data = s.Runner, s.vol
+		if out.Runner, out.Data = s.Runner, s.vol; s.db != nil {
+			out.Facts = s.db.SetFacts
+		}
 	}
 	if s := d.n.ending[no]; s != nil {
 		out.Ending = s.Runner

@@ -234,7 +234,11 @@ func (n *Node) startService(w wanted) (err error) {
 	}()
 	s := &hosted{Runner: run, over: make(chan struct{})}
 	s.Needs.WakeBy(n.lookNow)
-	if w.spec.HasData() {
+	if w.spec.Replication != nil {
+		if s.db, err = n.newDatabase(run); err != nil {
+			return err
+		}
+	} else if w.spec.HasData() {
 		group, err := n.root.Group(w.spec.Name + ".volumes")
 		if err != nil {
 			return err
@@ -259,6 +263,8 @@ func (n *Node) startService(w wanted) (err error) {
 	n.mu.Unlock()
 	if s.vol != nil {
 		s.vol.CatchUp() // what the log said before the service was known here
+	} else if s.db != nil {
+		n.catchUp(s)
 	}
 	n.run.Go(func() error { n.keepNames(ctx, s); return nil })
 	n.run.Go(func() error {
@@ -296,6 +302,12 @@ func (n *Node) stopService(ctx context.Context, s *hosted) {
 	if s.vol != nil {
 		n.clearCopy(s.Name)
 		if err := s.vol.Group.Remove(); err != nil {
+			n.log.Debug("cgroup", "service", s.Name, "err", err)
+		}
+	}
+	if s.db != nil {
+		n.clearCopy(s.Name)
+		if err := s.db.tools.Remove(); err != nil {
 			n.log.Debug("cgroup", "service", s.Name, "err", err)
 		}
 	}

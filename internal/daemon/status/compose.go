@@ -37,8 +37,9 @@ type inputs struct {
 
 // serviceHere is what only this node knows about a service.
 type serviceHere struct {
-	report     *local.Report  // nil: the service is not set up here
-	replica    *replicaReport // nil: it has no data here
+	report     *local.Report    // nil: the service is not set up here
+	replica    *replicaReport   // nil: it has no data here
+	database   *api.Replication // nil: it has no replication block
 	recreating bool
 	setupError string
 	ticketWait string
@@ -79,6 +80,7 @@ func (in *inputs) compose() (*api.Status, map[string]*outage) {
 	st.Cluster.UnreachableSites = in.unreachableSites
 	for i := range st.Services {
 		v := &st.Services[i]
+		in.addReplication(v, in.cluster.State().Compiled().Service(v.Name))
 		in.addRecovery(v)
 		addFailedCheck(v, st.Alarms)
 		addChecksNotRun(v, st.Alarms, in.cluster.State(), in.cluster.Wall())

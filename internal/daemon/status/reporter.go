@@ -77,6 +77,8 @@ func (b *Reporter) serviceHere(st *state.State, s *state.Service) serviceHere {
 		if replicas := running.Copies(); replicas != nil {
 			here.replica = new(replicaReport)
 			here.replica.status, here.replica.age, here.replica.why = replicas.Status()
+		} else if db := running.Database(); db != nil {
+			here.database = db.Status()
 		}
 	}
 	if s.Lock.Ticket.Phase != ticket.None {

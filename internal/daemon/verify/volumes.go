@@ -45,7 +45,7 @@ func (fs FileSystem) option(names ...string) string {
 
 var volumeChecks = []Check{
 	{"volume.in-sync", "Every replica at this site is in sync", "follow its progress with hanode volume status SERVICE", Monitored,
-		runningHere.where("and has data", func(s *Subject) bool { return s.Service.HasData() }), func(s *Subject) Result {
+		runningHere.where("and has data", func(s *Subject) bool { return s.Service.HasData() && s.Service.Replication == nil }), func(s *Subject) Result {
 			behind := slices.DeleteFunc(slices.Clone(s.Service.Nodes), func(n string) bool { return slices.Contains(s.State.InSync, n) })
 			return failIf(len(behind) > 0, "%s not in sync and cannot take over", listIs(behind)).onlyWarnIf(len(s.State.InSync) > 1)
 		}},

@@ -193,11 +193,12 @@ var mayImport = map[string][]string{
 	"internal/daemon/sandbox": {"cluster", "failover/alarm", "failover/supervise", "internal/api", "internal/base/meminfo", "internal/base/mounts"},
 	"internal/daemon/site": {"cluster", "failover/decide", "internal/daemon/member", "internal/base/pki", "internal/base/smallfile",
 		"internal/daemon/membership"},
-	"internal/daemon/tickets":  {"cluster", "failover/decide", "internal/daemon/member", "internal/daemon/site", "internal/daemon/membership"},
-	"internal/daemon/arbiter":  {"cluster", "internal/base/boottime", "internal/base/pki", "internal/base/smallfile"},
-	"internal/daemon/data":     {"cluster", "failover/alarm", "failover/decide", "failover/service", "failover/supervise", "replication", "internal/api", "internal/base/boottime", "internal/base/cgroup", "internal/daemon/disks", "internal/daemon/member", "internal/base/mounts"},
-	"internal/daemon/dispatch": {"cluster", "failover/decide", "failover/service", "internal/daemon/data"},
-	"internal/daemon/node": {"failover/remedy", "cluster", "failover", "netid", "replication", "internal/api", "internal/base/cgroup", "internal/daemon/data",
+	"internal/daemon/tickets":    {"cluster", "failover/decide", "internal/daemon/member", "internal/daemon/site", "internal/daemon/membership"},
+	"internal/daemon/arbiter":    {"cluster", "internal/base/boottime", "internal/base/pki", "internal/base/smallfile"},
+	"internal/daemon/data":       {"cluster", "failover/alarm", "failover/decide", "failover/service", "failover/supervise", "replication", "internal/api", "internal/base/boottime", "internal/base/cgroup", "internal/daemon/disks", "internal/daemon/member", "internal/base/mounts"},
+	"internal/daemon/replicator": {"cluster", "failover/alarm", "failover/decide", "internal/api", "internal/base/rt", "internal/base/smallfile", "replication/loss", "replication/native"},
+	"internal/daemon/dispatch":   {"cluster", "failover/decide", "failover/service", "internal/daemon/data"},
+	"internal/daemon/node": {"internal/daemon/replicator", "failover/remedy", "cluster", "failover", "netid", "replication", "internal/api", "internal/base/cgroup", "internal/daemon/data",
 		"internal/daemon/dispatch", "internal/daemon/guard", "internal/daemon/member", "internal/daemon/operate", "internal/daemon/platform",
 		"internal/daemon/verify", "internal/base/rt", "internal/base/smallfile", "internal/daemon/site", "internal/daemon/tickets", "internal/daemon/arbiter",
 		"internal/daemon/inventory", "internal/daemon/jobs", "internal/daemon/local", "internal/daemon/membership", "internal/daemon/preflight",
@@ -350,7 +351,7 @@ func TestTheDecidingCoresHaveNoClockAndNoIO(t *testing.T) {
 	allowed := []string{"fmt", "errors", "time", "sort", "slices", "strconv", "strings", "bytes", "math/bits", "encoding/json", "encoding/hex", "encoding/binary", "hash/crc32", "crypto/sha256", "net/netip", "maps", "cmp", "math"}
 	for _, p := range packages(t) {
 		switch p.ImportPath {
-		case "cluster", "cluster/schedule", "cluster/ticket", "replication/merge", "cluster/lock", "cluster/lease", "cluster/state", "failover/alarm", "failover/claim", "failover/plan", "failover/decide", "failover/uptime", "replication", "replication/delta", "replication/insync", "replication/loss", "replication/memory/image":
+		case "cluster", "cluster/schedule", "cluster/ticket", "replication/merge", "cluster/lock", "cluster/lease", "cluster/state", "failover/alarm", "failover/claim", "failover/plan", "failover/decide", "failover/uptime", "replication", "replication/delta", "replication/insync", "replication/loss", "replication/native", "replication/memory/image":
 		case humanUnits, "internal/admin/health", "failover/remedy":
 		default:
 			continue

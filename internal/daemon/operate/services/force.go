@@ -76,7 +76,9 @@ func (b *Handlers) Force(ctx context.Context, r api.ForceRequest, p api.Progress
 		return nil, err
 	}
 	text, next := fmt.Sprintf("%s is now assigned to %s, epoch %d", r.Service, r.To, out.Epoch), []string{"hanode status"}
-	if target := inv.Find(r.To); target != nil && target.Distrusted != "" {
+	if target := inv.Find(r.To); s.Lock.Durable {
+		text += ". The other nodes keep their data directories as divergent data, and clone " + r.To
+	} else if target != nil && target.Distrusted != "" {
 		text += ". Its replica was changed outside hanode, so the other replicas stay unchanged until you discard them"
 	} else if !plan.Risk.None() && len(inv.Replicas) > 0 {
 		text += ". Other replicas save the writes that " + r.To + " is missing as a divergent set. If they cannot, they stay unchanged and raise an alarm"
@@ -153,7 +155,7 @@ func (b *Handlers) newerReplica(ctx context.Context, r *api.ForceRequest, old st
 // the target need not hold everything. One that was rebooted since may have lost what was not synced. While the active goes on without the witness even a target in sync
 // proves nothing, because it may have gone on alone.
 func forceRisk(st *state.State, s *state.Service, to cluster.MemberNo, now time.Time) (r api.Risk) {
-	if spec := st.Compiled(); spec != nil && claim.ReplicatesItself(spec.Service(s.Name)) {
+	if spec := st.Compiled(); spec != nil && (claim.ReplicatesItself(spec.Service(s.Name)) || s.Lock.Durable && spec.Service(s.Name).Replication.Async()) {
 		return api.Risk{Unknown: true}
 	}
 	may := s.Lock.MayHold(&st.Group, lock.Holder{Node: to, Inc: st.Group.Admission(to).Inc})

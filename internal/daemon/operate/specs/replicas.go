@@ -66,7 +66,7 @@ func dropsReplicas(was, is *cluster.ServiceSpec) bool {
 	case is == nil, losesVolumes(was, is):
 		return true
 	case !is.HasData():
-		return false // it had only memory regions, which the service no longer uses
+		return false // it had only memory regions, which the service no longer uses, or a database, which stays on every node
 	}
 	sameReplicas := func(a, b cluster.RemoteSpec) bool { return a.Site == b.Site && slices.Equal(a.Nodes, b.Nodes) }
 	return !slices.Equal(was.Nodes, is.Nodes) || !slices.EqualFunc(was.Remotes, is.Remotes, sameReplicas)

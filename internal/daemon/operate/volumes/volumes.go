@@ -96,6 +96,8 @@ func concerns(r *api.VolumeRequest, d *status.Data) error {
 	switch copies := r.Action == api.VolumeStatus || r.Action == api.VolumeDisconnect || r.Action == api.VolumeConnect; {
 	case len(d.Spec.Volumes) > 0 || copies && len(d.Spec.Memories) > 0:
 		return nil
+	case d.Spec.Replication != nil:
+		return api.Errorf(api.CodeNotFound, "service %s replicates its own data and has no volumes; hanode status %[1]s shows its replicas and divergent data", r.Service)
 	case len(d.Spec.Memories) > 0:
 		return api.Errorf(api.CodeNotFound, "service %s has memory regions but no volumes; only hanode volume status, disconnect and connect apply to it", r.Service)
 	}

@@ -1,0 +1,53 @@
+package cluster
+
+import "time"
+
+// The modes of a replication block.
+const (
+	ReplicationSync   = "sync"   // commits wait for the in-sync standbys, and continue if there is none
+	ReplicationStrict = "strict" // commits also wait while no standby is in sync
+	ReplicationAsync  = "async"  // commits do not wait, and a standby is in sync while it is within MaxLag
+)
+
+// The limits of the steps before a database is stopped for a planned move.
+const (
+	HandoverCheckpoint = 20 * time.Second // the move then continues without the checkpoint
+	HandoverDrain      = 5 * time.Second  // the move is then abandoned
+)
+
+// ReplicationSpec is a replication block. The service's hot process replicates its own data, and hanode decides which node it follows.
+type ReplicationSpec struct {
+	Engine         string        `json:"engine"`
+	Mode           string        `json:"mode"`
+	MaxLag         time.Duration `json:"max_lag"`
+	DataDirectory  string        `json:"data_directory"`
+	PasswordFile   string        `json:"password_file"`
+	Port           int           `json:"port"`
+	MaxRetainedWAL int64         `json:"max_retained_wal"`
+}
+
+// Async reports whether commits return before a standby has them. r may be nil.
+func (r *ReplicationSpec) Async() bool { return r != nil && r.Mode == ReplicationAsync }
+
+// MaxLoss is the longest period of commits that a failover loses in mode async. A primary needs the extra second to notice the lag
+// and to start waiting.
+func (r *ReplicationSpec) MaxLoss() time.Duration { return r.MaxLag + time.Second }
+
+// Database returns the process that a replication block controls, or nil.
+func (s *ServiceSpec) Database() *ProcessSpec {
+	for i := range s.Processes {
+		if s.Replication != nil && s.Processes[i].Standby == "hot" {
+			return &s.Processes[i]
+		}
+	}
+	return nil
+}
+
+// ChangesInSync reports whether a replica that was in sync under one spec must prove it again under the next (D16). Either may be nil.
+func ChangesInSync(was, is *ServiceSpec) bool {
+	if was == nil || is == nil || was.Replication == nil && is.Replication == nil {
+		return ChangesVolumes(was, is)
+	}
+	a, b := was.Replication, is.Replication
+	return a == nil || b == nil || a.Mode != b.Mode || a.MaxLag != b.MaxLag || a.DataDirectory != b.DataDirectory
+}

@@ -1,0 +1,205 @@
+package replicator
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/alarm"
+	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/replication/loss"
+	"github.com/hanode/hanode/replication/native"
+)
+
+const (
+	unresponsive = 3 * time.Second // a standby that has not answered for this long is not waited for
+	alarmAfter   = 5 * time.Second // shorter problems are part of every start and failover
+)
+
+// alarms remembers since when each condition has been present.
+type alarms struct {
+	since     map[*alarm.Kind]time.Time
+	divergent []native.Divergent
+	listedAt  time.Time
+	ownState  decide.OwnReplica
+	ownAt     time.Time
+}
+
+// report informs the core, the status and the alarms.
+func (r *Replicator) report(f *decide.Facts) {
+	own, state := r.ownReplica(f)
+	receipt := r.receipt.get()
+	usable := state != cluster.ReplicaFailed
+	c := cluster.Copy{Member: f.Self.Member, Good: usable, Pos: cluster.Position{Epoch: receipt.Tenure}}
+	if !usable {
+		c.Failed = cmp.Or(own.Why, "it is "+own.State)
+	}
+	r.send(c)
+	if e := (decide.OwnReplica{Service: r.No, State: state, Alone: receipt.Alone != native.Flag{}}); e != r.ownState || time.Since(r.ownAt) >= time.Second {
+		r.ownState, r.ownAt = e, time.Now()
+		e.Seq, e.Before = r.ReportSeq(), &f.Facts
+		r.Step(e)
+	}
+	if time.Since(r.listedAt) >= 5*time.Second {
+		if sets, err := r.Driver.Divergent(); err == nil {
+			r.divergent = sets
+		}
+		r.listedAt = time.Now()
+	}
+	status := r.describe(f, own)
+	r.raiseAlarms(f, &status)
+
+	replica := loss.Replica{Native: true, Reachable: usable, Why: c.Failed, HasData: usable, Consistent: usable,
+		Active: own.State == api.DatabasePrimary, Following: r.sample.Streaming}
+	switch condition := r.evidence(f).Judge(); {
+	case r.inspectErr != nil, own.State != api.DatabaseUnusable, condition == native.Missing, condition == native.Broken, condition == native.Intact:
+	default: // force can promote it
+		replica.Reachable, replica.HasData, replica.Consistent, replica.Distrusted = true, true, true, own.Why
+	}
+	if replica.Active && r.Runner.Spec().Replication.Async() && f.Alone == 0 {
+		replica.Drains = names(f, f.InSync)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.status, r.replica = status, replica
+}
+
+// ownReplica is open only if a Grant would succeed: as a standby that answers, or as the intact data of the last primary.
+func (r *Replicator) ownReplica(f *decide.Facts) (own api.DatabaseReplica, state cluster.ReplicaState) {
+	own = api.DatabaseReplica{Member: r.Node, State: api.DatabaseStarting}
+	r.mu.Lock()
+	repair := r.repair
+	r.mu.Unlock()
+	if repair != "" {
+		own.State = repair
+		return own, cluster.ReplicaFailed
+	}
+	if r.observeErr == nil {
+		own.Position = r.Driver.Format(r.sample.Position)
+	}
+	if err := cmp.Or(r.whyUnusable(f), r.prepareErr); err != nil {
+		own.State, own.Why = api.DatabaseUnusable, cmp.Or(r.rejoinErr, err).Error()
+		return own, cluster.ReplicaFailed
+	}
+	switch stopped := errors.Is(r.observeErr, errStopped) && r.Runner.DatabaseStopped(); {
+	case stopped && (r.evidence(f).Resumes() || !r.asStandby):
+		if own.State = api.DatabaseStopped; r.leading == nil && r.evidence(f).Resumes() && !r.inspectedAt.IsZero() {
+			return own, cluster.ReplicaOpen
+		}
+	case r.leading != nil:
+		if r.observeErr == nil && r.sample.Primary {
+			own.State = api.DatabasePrimary
+		}
+	case !r.asStandby:
+	case r.observeErr == nil:
+		if own.State = api.DatabaseStreaming; !r.sample.Streaming {
+			own.State = api.DatabaseConnecting
+		}
+		if r.rejoinErr != nil {
+			own.Why = r.rejoinErr.Error()
+		}
+		return own, cluster.ReplicaOpen
+	case stopped:
+		own.State = api.DatabaseStopped
+	case errors.Is(r.observeErr, native.ErrRefused), !r.answeredAt.IsZero() && time.Since(r.answeredAt) >= unresponsive:
+		own.State, own.Why = api.DatabaseUnusable, "the standby is not responding: "+r.observeErr.Error()
+		return own, cluster.ReplicaFailed
+	}
+	return own, cluster.ReplicaClosed
+}
+
+func (r *Replicator) describe(f *decide.Facts, own api.DatabaseReplica) api.Replication {
+	spec := r.Runner.Spec().Replication
+	out := api.Replication{Engine: spec.Engine, Mode: spec.Mode, Replicas: []api.DatabaseReplica{own}}
+	for _, set := range r.divergent {
+		out.Divergent = append(out.Divergent, api.DivergentData{Member: r.Node, Path: set.Path, Whole: set.Whole, Commits: set.Commits})
+	}
+	if own.State != api.DatabasePrimary {
+		return out
+	}
+	out.Blocked = r.leading.Waits().Blocked
+	for _, peer := range f.Peers {
+		row := api.DatabaseReplica{Member: peer.Name, State: api.DatabaseStreaming}
+		switch p := r.leading.Progress(peer.Member); {
+		case p.Cloning:
+			row.State, row.Clone = api.DatabaseCloning, &api.CloneState{DoneBytes: p.Copied, TotalBytes: p.Total}
+		case p.Known:
+			row.Position = r.Driver.Format(p.Position)
+			row.Lag = &api.DatabaseLag{Bytes: p.LagBytes, Ms: api.Ms(p.Lag), ReplayBytes: max(int64(p.Position-p.Applied), 0)}
+		default:
+			continue
+		}
+		out.Replicas = append(out.Replicas, row)
+	}
+	return out
+}
+
+func (r *Replicator) raiseAlarms(f *decide.Facts, status *api.Replication) {
+	own := status.Replicas[0]
+	problem := own.Why
+	switch {
+	case r.leading != nil && r.leading.err != nil && own.State == api.DatabasePrimary:
+		problem = r.leading.err.Error()
+	case r.leading != nil && errors.Is(r.observeErr, native.ErrRefused):
+		problem = r.observeErr.Error()
+	case errors.Is(r.rejoinErr, native.ErrNoPrimary) && !r.IsServed():
+		problem = "" // the service is down, which has its own alarm
+	}
+	if r.lasts(alarm.ReplicationFailed, problem != "", alarmAfter) {
+		r.Raise(alarm.ReplicationFailed, r.service, r.Node, strings.ReplaceAll(problem, "\n", "; "))
+	}
+	if r.lasts(alarm.CommitsBlocked, status.Blocked, time.Second) {
+		r.Raise(alarm.CommitsBlocked, r.service)
+	}
+	if behind := standbys(f) &^ f.InSync; r.lasts(alarm.DatabaseBehind, own.State == api.DatabasePrimary && behind != 0, alarmAfter) {
+		r.Raise(alarm.DatabaseBehind, r.service, strings.Join(names(f, behind), " and "))
+	}
+	if at := slices.IndexFunc(r.divergent, func(d native.Divergent) bool { return d.Commits != 0 }); r.lasts(alarm.DivergentWAL, at >= 0, 0) {
+		r.Raise(alarm.DivergentWAL, r.service, r.Node, r.divergent[at].Path)
+	}
+}
+
+// lasts reports whether a condition has been present for a time, and clears its alarm when it ends.
+func (r *Replicator) lasts(k *alarm.Kind, present bool, d time.Duration) bool {
+	since, known := r.since[k]
+	switch {
+	case !present && known:
+		delete(r.since, k)
+		r.Clear(k, r.service)
+	case present && !known:
+		if since = time.Now(); r.since == nil {
+			r.since = map[*alarm.Kind]time.Time{}
+		}
+		r.since[k] = since
+	}
+	return present && time.Since(since) >= d
+}
+
+func names(f *decide.Facts, set cluster.MemberSet) (out []string) {
+	for _, p := range f.Peers {
+		if set.Has(p.Member) {
+			out = append(out, p.Name)
+		}
+	}
+	return out
+}
+
+// Status returns this node's replica, and on the primary also the standbys that it has just observed.
+func (r *Replicator) Status() *api.Replication {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	status := r.status
+	status.Replicas, status.Divergent = slices.Clone(status.Replicas), slices.Clone(status.Divergent)
+	return &status
+}
+
+// Replica returns this node's replica for the loss rule.
+func (r *Replicator) Replica() loss.Replica {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.replica
+}

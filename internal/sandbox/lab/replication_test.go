@@ -1,0 +1,263 @@
+package lab
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hanode/hanode/internal/api"
+)
+
+// startDB applies the service, and returns writers once every node is in sync.
+func startDB(t *testing.T, keys string, nodes ...string) (*dbBed, *writers) {
+	b := newDBBed(t, "", nodes...)
+	b.applySpec(b.serviceSpec("wan", keys, ""))
+	b.awaitInSync()
+	w := b.startWriters(3*time.Second, 10*time.Millisecond, b.everywhere()...)
+	w.awaitCommits()
+	return b, w
+}
+
+func longReplicationTest(t *testing.T) {
+	if os.Getenv("HANODE_REPLICATION") == "" {
+		t.Skip("runs in make suite NAME=replication")
+	}
+}
+
+// stopReplication makes a standby fall behind, while its node and its server keep running.
+func (b *dbBed) stopReplication(node string) { b.signalDB(node, "STOP", "walreceiver") }
+
+func (b *dbBed) awaitDropped(node string) {
+	b.Helper()
+	b.awaitDB(node+" is not in sync", func(v *api.Service) bool { return !slices.Contains(v.InSync, node) })
+}
+
+// inode changes when a node's data directory is replaced by a clone.
+func (b *dbBed) inode(node string) string { return b.on(node, "stat -c %i "+dbData) }
+
+// staysDown checks that no node takes over.
+func (b *dbBed) staysDown(w *writers) {
+	b.Helper()
+	b.awaitDB("the service is down", func(v *api.Service) bool { return v.Active == "" })
+	before := len(w.all())
+	must(b.T, sleep(b.ctx, 4*time.Second))
+	if v := b.db(); v.Active != "" || len(w.all()) != before {
+		b.Fatalf("%s has taken over with outdated data", v.Active)
+	}
+}
+
+func TestReplicationSurvivesASwitchoverAndAFailover(t *testing.T) {
+	b, w := startDB(t, "", "a", "b")
+	inodes := []string{b.inode("a"), b.inode("b")}
+	if plan := b.hanodeOK("switchover", "db", "--plan"); !strings.Contains(plan, "the data for db is also on b") {
+		t.Errorf("the plan does not name its evidence:\n%s", plan)
+	}
+	b.hanodeOK("switchover", "db", "--yes")
+	if b.awaitInSync() != "b" || len(b.db().Replication.Divergent) > 0 {
+		t.Fatalf("after a switchover: %+v", b.db().Replication)
+	}
+	w.awaitCommits()
+
+	// With a's link down, the last commits are in b's WAL alone and never return.
+	must(t, b.bed.world.Cut(b.ctx, b.host("a"), b.host("b")))
+	_, _ = b.sql(b.member("b").address, 100*time.Millisecond, "insert into acks values (-1)")
+	b.kill("b")
+	must(t, b.bed.world.Heal(b.ctx))
+	b.awaitActive("a")
+	w.awaitCommits()
+	b.powerOn("b")
+	b.awaitInSync()
+	v := b.awaitDB("the divergent WAL is listed", func(v *api.Service) bool { return len(v.Replication.Divergent) == 1 })
+	if d := v.Replication.Divergent[0]; d.Member != "b" || d.Whole || d.Commits < 1 || b.on("b", "ls "+d.Path+" | grep -c '^0'") == "0" {
+		t.Errorf("divergent data: %+v", d)
+	}
+	if now := []string{b.inode("a"), b.inode("b")}; !slices.Equal(now, inodes) {
+		t.Error("a node was cloned instead of being rewound")
+	}
+	b.awaitAlarm("divergent", dbData+".hanode/divergent/wal-")
+	t.Log(b.hanodeOK("status", "db"))
+
+	b.hanodeOK("service", "stop", "db", "--yes")
+	b.hanodeOK("service", "start", "db")
+	b.awaitInSync()
+	w.awaitCommits()
+	w.judge()
+	for _, node := range b.nodes {
+		if log := b.bed.world.Host(b.host(node)).Tail("daemon", 1<<24); strings.Contains(log, dbPassword[:4]) || strings.Contains(log, "SCRAM-SHA-256$") {
+			t.Errorf("the log of %s contains the password", node)
+		}
+	}
+}
+
+func TestReplicationPromotesAnOutdatedStandbyOnlyByForce(t *testing.T) {
+	b, w := startDB(t, "", "a", "b")
+	b.stopReplication("b")
+	b.awaitDropped("b")
+	w.awaitCommits()
+	b.mustSQL(jobVIP, "insert into acks values (-1)")
+	b.kill("a")
+	b.signalDB("b", "KILL", "walreceiver")
+	b.staysDown(w)
+	if plan := b.hanodeOK("force", "db", "--to", "b", "--plan"); !strings.Contains(plan, "unknown") {
+		t.Errorf("the plan does not warn of a loss:\n%s", plan)
+	}
+	b.hanodeOK("force", "db", "--to", "b", "--accept-loss", "--i-have-verified-off", "a", "--yes")
+	w.awaitCommits()
+	b.powerOn("a")
+	b.awaitInSync()
+	v := b.awaitDB("a's data is listed", func(v *api.Service) bool { return len(v.Replication.Divergent) == 1 })
+	kept := v.Replication.Divergent[0].Path
+	query := "rm " + kept + "/standby.signal; echo 'select count(*) from acks where id = -1' | (" + asPostgres(b.bin+"/postgres --single -D "+kept+" postgres") + ")"
+	if out := b.on("a", query); !strings.Contains(out, `count = "1"`) {
+		t.Errorf("the commit that force gave up is not in %s: %s", kept, out)
+	}
+}
+
+func TestReplicationInModeStrictNeverCommitsAlone(t *testing.T) {
+	b, w := startDB(t, `mode = "strict"`, "a", "b")
+	b.kill("b")
+	b.awaitAlarm("commits-blocked", "db")
+	if _, err := b.sql(jobVIP, time.Second, "insert into acks values (-1)"); err == nil {
+		t.Error("a commit returned without a standby")
+	}
+	b.powerOn("b")
+	b.awaitInSync()
+	w.awaitCommits()
+	b.kill("a")
+	b.awaitActive("b")
+	if _, err := b.sql(jobVIP, time.Second, "insert into acks values (-2)"); err == nil {
+		t.Error("a commit returned after a failover, without a standby")
+	}
+	b.powerOn("a")
+	w.awaitCommits()
+	w.judge()
+}
+
+func TestReplicationInModeAsyncBoundsTheLoss(t *testing.T) {
+	longReplicationTest(t)
+	b, w := startDB(t, "mode = \"async\"\nmax_lag = \"2s\"", "a", "b")
+	b.hanodeOK("switchover", "db", "--yes")
+	b.awaitInSync()
+	w.awaitCommits()
+	w.judge()
+
+	b.mustSQL(jobVIP, "truncate acks")
+	w = b.startWriters(3*time.Second, 10*time.Millisecond, jobVIP)
+	w.awaitCommits()
+	must(t, b.bed.world.Cut(b.ctx, b.host("a"), b.host("b")))
+	must(t, sleep(b.ctx, 500*time.Millisecond))
+	b.kill("b")
+	died := time.Now()
+	must(t, b.bed.world.Heal(b.ctx))
+	b.awaitActive("a")
+	lost := w.missing(jobVIP)
+	if len(lost) == 0 || died.Sub(lost[0].ended) > 3*time.Second {
+		t.Errorf("want a loss of less than 3 s, got %d commits", len(lost))
+	}
+	if explained := b.hanodeOK("explain", "db"); !strings.Contains(strings.Join(strings.Fields(explained), " "), "possibly the commits of the last 3") {
+		t.Errorf("the loss is not stated:\n%s", explained)
+	}
+
+	b.powerOn("b")
+	b.awaitInSync()
+	w = b.startWriters(3*time.Second, 10*time.Millisecond, jobVIP)
+	w.next.Store(1 << 30)
+	b.stopReplication("b")
+	b.awaitDropped("b")
+	b.kill("a")
+	b.staysDown(w)
+}
+
+func TestReplicationNeverOverwritesOrPromotesUnknownData(t *testing.T) {
+	longReplicationTest(t)
+	b := newDBBed(t, "", "a", "b")
+	b.initDB("b")
+	b.applySpec(b.serviceSpec("wan", "", ""))
+	b.awaitAlarm("replication-failed", "contains a different database")
+	b.on("b", "mv "+dbData+" "+dbData+".old")
+	b.awaitInSync()
+	w := b.startWriters(3*time.Second, 10*time.Millisecond, b.everywhere()...)
+	w.awaitCommits()
+
+	// An old copy of the primary's directory is restored while the service is stopped.
+	b.hanodeOK("service", "stop", "db", "--yes")
+	b.on("a", "cp -a "+dbData+" /plain/backup")
+	b.hanodeOK("service", "start", "db")
+	active := b.awaitInSync()
+	b.mustSQL(jobVIP, "create table filler as select generate_series(1, 50000)")
+	must(t, sleep(b.ctx, 3*time.Second))
+	b.kill("a")
+	b.kill("b")
+	must(t, b.bed.world.Host(b.host("a")).Start(b.ctx))
+	must(t, b.boot(b.ctx, b.member("a")))
+	b.on("a", "rm -r "+dbData+"; mv /plain/backup "+dbData)
+	must(t, b.run(b.ctx, b.member("a")))
+	b.powerOn("b")
+	if now := b.awaitInSync(); active != "a" || now != "b" {
+		t.Errorf("%s was active, and %s is active after the restore on a", active, now)
+	}
+
+	// Somebody promotes the standby.
+	b.mustSQL(b.member("a").address, "select pg_promote(false)")
+	w.stop() // the promoted standby accepts writes until hanode notices
+	b.awaitDB("its data is kept", func(v *api.Service) bool {
+		return slices.ContainsFunc(v.Replication.Divergent, func(d api.DivergentData) bool { return d.Whole })
+	})
+	b.awaitInSync()
+	w.acks = w.acks[:len(w.acks)-10]
+	w.judge()
+}
+
+func TestReplicationBoundsItsSlotsAndNoticesChangedSettings(t *testing.T) {
+	longReplicationTest(t)
+	b, w := startDB(t, `max_retained_wal = "64MiB"`, "a", "b", "c")
+	before := b.inode("c")
+	b.kill("c")
+	b.awaitDropped("c")
+	for range 3 {
+		b.mustSQL(jobVIP, "drop table if exists filler; create table filler as select repeat('x', 1000) from generate_series(1, 40000); checkpoint")
+	}
+	if kept := b.mustSQL(jobVIP, "select max(pg_current_wal_lsn() - restart_lsn) < 70e6 from pg_replication_slots"); kept[0] != "t" {
+		t.Error("a slot retains more than max_retained_wal")
+	}
+	b.powerOn("c")
+	b.awaitInSync()
+	if b.inode("c") == before {
+		t.Error("c was not cloned")
+	}
+
+	b.mustSQL(jobVIP, "alter system set synchronous_standby_names = ''")
+	b.mustSQL(jobVIP, "select pg_reload_conf()")
+	b.until("the standbys were dropped", func() bool { return strings.Contains(b.hanodeOK("events", "--json"), "changed outside hanode") })
+	b.awaitInSync()
+	if names := b.mustSQL(jobVIP, "show synchronous_standby_names"); !strings.HasPrefix(names[0], "FIRST 2") {
+		t.Errorf("commits wait for %q", names)
+	}
+	b.kill("a")
+	b.awaitDB("both remaining nodes are in sync", func(v *api.Service) bool {
+		return v.Active != "a" && len(v.InSync) == 2 && !slices.Contains(v.InSync, "a")
+	})
+	w.awaitCommits()
+	w.judge()
+}
+
+func TestReplicationContinuesWithoutTheWitnessAndTheStandby(t *testing.T) {
+	longReplicationTest(t)
+	b, w := startDB(t, "", "a", "b")
+	b.kill("witness")
+	b.awaitDB("the service is pinned", func(v *api.Service) bool { return v.PinnedTo == "a" })
+	b.kill("b")
+	w.awaitCommits()
+	b.kill("a")
+	b.powerOn("witness")
+	b.powerOn("b")
+	b.staysDown(w)
+	b.powerOn("a")
+	if active := b.awaitInSync(); active != "a" {
+		t.Errorf("%s is active", active)
+	}
+	w.awaitCommits()
+	w.judge()
+}

@@ -1,0 +1,87 @@
+// Package native contains the rules for a database that replicates its own data (N1 to N8 in docs/protocol.md).
+//
+// The log's in-sync set decides which standby may be promoted, as it does for volumes. Primary keeps that set true: it selects the
+// standbys that commits wait for, and reports when one may join. Judge and Rejoin decide what a node may do with its own replica.
+//
+// The package is pure. A driver, such as replication/postgres, observes and controls the database, and
+// internal/daemon/replicator connects the two with the deciding core.
+package native
+
+import (
+	"errors"
+
+	"github.com/hanode/hanode/cluster"
+)
+
+// Position is an offset in the database's log. It grows with each write, and is comparable between a primary and its standbys.
+type Position uint64
+
+// Sample is one observation of a running database.
+type Sample struct {
+	Primary  bool
+	Position Position // the end of the log that is on disk
+	Applied  Position // the end of what queries see
+	Stored   Position // a position that Stored.Reached can verify later; 0: none
+
+	Streaming bool // a standby is receiving from its source
+
+	Overridden bool      // the primary's settings no longer make commits wait as requested
+	Standbys   []Standby // those that are connected to the primary for the current tenure
+}
+
+// Standby is what a primary knows about one standby.
+type Standby struct {
+	Member    cluster.MemberNo
+	Position  Position
+	Applied   Position
+	Streaming bool // it has caught up at least once, so its acknowledgments can release commits
+
+	Cloning       bool
+	Copied, Total int64 // of the clone, in bytes; Total is 0 while it is unknown
+}
+
+// Waits names the standbys that must all have a commit before it returns.
+type Waits struct {
+	Tenure  cluster.Epoch // only standbys that were attached in this tenure count (N4)
+	Members cluster.MemberSet
+	Blocked bool // no commit may return
+}
+
+// Stored describes the data of a database that is not running.
+type Stored struct {
+	Empty    bool
+	Identity string // the same for all replicas of one database
+	Standby  bool   // it would start as a standby
+	Reached  bool   // it contains the position in the receipt
+}
+
+// Relation is how a replica's history relates to the primary's.
+type Relation uint8
+
+const (
+	Behind    Relation = iota // it can catch up by streaming
+	Gap                       // the primary no longer has the log that it needs
+	Diverged                  // it has writes that the primary does not have, and can save them
+	Unrelated                 // the two cannot be compared, or the writes cannot be saved separately
+)
+
+// Comparison is the result of asking a primary about a replica.
+type Comparison struct {
+	Tenure   cluster.Epoch // that the primary announces
+	Identity string        // of the primary
+	Relation Relation
+	Fork     Position // where a diverged replica leaves the primary's history
+}
+
+// Divergent is data that a node has saved because the primary does not have it.
+type Divergent struct {
+	Path    string
+	Whole   bool  // it is a complete data directory, and not only the end of the log
+	Commits int64 // -1: unknown
+}
+
+// ErrRefused marks the error of a database that is running, but does not let its driver in.
+var ErrRefused = errors.New("the database refused the connection")
+
+// ErrNoPrimary marks the error of a source that is unreachable or is not serving yet. Waiting is the only remedy.
+var ErrNoPrimary = errors.New("the primary is not available")

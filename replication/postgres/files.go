@@ -1,0 +1,164 @@
+package postgres
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/user"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/internal/base/smallfile"
+)
+
+// asUser runs f with the file permissions of the database's user. That user controls the directories, and could otherwise
+// redirect the daemon's writes with a symbolic link.
+func (d *Driver) asUser(f func() error) error {
+	if os.Geteuid() != 0 {
+		return f()
+	}
+	u, err := user.Lookup(d.user())
+	if err != nil {
+		return err
+	}
+	uid, err := strconv.Atoi(u.Uid)
+	gid, err2 := strconv.Atoi(u.Gid)
+	if err := errors.Join(err, err2); err != nil {
+		return err
+	}
+	done := make(chan error, 1)
+	go func() {
+		runtime.LockOSThread() // unless it is unlocked below, the thread exits with this goroutine
+		err := setFileIDs(uid, gid)
+		if err == nil {
+			err = f()
+		}
+		if setFileIDs(0, os.Getegid()) == nil {
+			runtime.UnlockOSThread()
+		}
+		done <- err
+	}()
+	return <-done
+}
+
+// setFileIDs changes the calling thread. The system calls report no errors, so a second call reads the result.
+func setFileIDs(uid, gid int) error {
+	_, _ = unix.Setfsgid(gid), unix.Setfsuid(uid)
+	nowGID, _ := unix.SetfsgidRetGid(-1)
+	nowUID, _ := unix.SetfsuidRetUid(-1)
+	if nowUID != uid || nowGID != gid {
+		return fmt.Errorf("cannot access files as user %d", uid)
+	}
+	return nil
+}
+
+func (d *Driver) readFile(path string) (content []byte, err error) {
+	err = d.asUser(func() (err error) {
+		content, err = readLimited(path, 4<<20)
+		return err
+	})
+	return content, err
+}
+
+// readLimited reads a regular file. It does not block on a named pipe.
+func readLimited(path string, limit int64) ([]byte, error) {
+	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() || info.Size() > limit {
+		return nil, errors.Join(err, fmt.Errorf("%s is not a regular file of at most %d bytes", path, limit))
+	}
+	return io.ReadAll(io.LimitReader(f, limit))
+}
+
+// writeFile durably replaces a file, unless it already has that content. It reports whether it has changed the file.
+func (d *Driver) writeFile(path, content string) (changed bool, err error) {
+	err = d.asUser(func() error {
+		if old, err := readLimited(path, 4<<20); err == nil && string(old) == content {
+			return nil
+		}
+		changed = true
+		return smallfile.Replace(path, []byte(content), 0o600)
+	})
+	return changed, err
+}
+
+// setting is a name and a value in postgresql.auto.conf.
+type setting [2]string
+
+// configure changes settings in postgresql.auto.conf, and keeps the other lines.
+func (d *Driver) configure(settings ...setting) (changed bool, err error) {
+	path := filepath.Join(d.dataDir(), "postgresql.auto.conf")
+	old, err := d.readFile(path)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return false, err
+	}
+	return d.writeFile(path, withSettings(string(old), settings))
+}
+
+func withSettings(file string, settings []setting) string {
+	var out strings.Builder
+	written := make([]bool, len(settings))
+	write := func(i int) {
+		if !written[i] {
+			fmt.Fprintf(&out, "%s = %s\n", settings[i][0], quoteSQL(strings.ReplaceAll(settings[i][1], `\`, `\\`)))
+		}
+		written[i] = true
+	}
+	for line := range strings.Lines(file) {
+		words := strings.Fields(strings.NewReplacer("=", " ", "'", " ").Replace(line))
+		if i := slices.IndexFunc(settings, func(s setting) bool { return len(words) > 0 && strings.EqualFold(s[0], words[0]) }); i >= 0 {
+			write(i)
+		} else {
+			out.WriteString(strings.TrimSuffix(line, "\n") + "\n")
+		}
+	}
+	for i := range settings {
+		write(i)
+	}
+	return out.String()
+}
+
+// makeWorkDir also checks that the data directory can be replaced by a rename.
+func (d *Driver) makeWorkDir() error {
+	return d.asUser(func() error {
+		if err := os.MkdirAll(filepath.Join(d.workDir(), "divergent"), 0o700); err != nil {
+			return fmt.Errorf("user %s must be able to write to %s: %w", d.user(), filepath.Dir(d.dataDir()), err)
+		}
+		var data, work unix.Stat_t
+		if unix.Lstat(d.dataDir(), &data) == nil && (unix.Stat(d.workDir(), &work) != nil || data.Dev != work.Dev || data.Mode&unix.S_IFMT != unix.S_IFDIR) {
+			return fmt.Errorf("%s is a mount point or a symbolic link; use a directory below the mount point", d.dataDir())
+		}
+		return nil
+	})
+}
+
+func copyFile(from, to string) error {
+	in, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	out, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(out, in)
+	return errors.Join(err, out.Sync(), out.Close())
+}
+
+// rename moves a file or directory durably.
+func rename(from, to string) error {
+	if err := os.Rename(from, to); err != nil {
+		return err
+	}
+	return errors.Join(smallfile.SyncDir(filepath.Dir(to)), smallfile.SyncDir(filepath.Dir(from)))
+}

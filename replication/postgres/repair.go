@@ -1,0 +1,158 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/internal/base/smallfile"
+	"github.com/hanode/hanode/replication/native"
+)
+
+// commitsFile is in a directory of saved WAL, and contains the number of commits in it.
+const commitsFile = "commits"
+
+func (d *Driver) divergentDir() string { return filepath.Join(d.workDir(), "divergent") }
+
+// SaveDivergent copies the WAL after the fork, which a rewind or a clone would destroy. It can be repeated.
+func (d *Driver) SaveDivergent(ctx context.Context, fork native.Position) error {
+	c, err := d.readControl(ctx)
+	if err != nil {
+		return err
+	}
+	timeline, all, err := d.ownWAL(&c)
+	if err != nil {
+		return err
+	}
+	wal, partial := filepath.Join(d.dataDir(), "pg_wal"), filepath.Join(d.workDir(), "saving")
+	set := filepath.Join(d.divergentDir(), fmt.Sprintf("wal-%d-%s", timeline, strings.Replace(d.Format(fork), "/", "-", 1)))
+	commits := d.countCommits(ctx, wal, timeline, fork)
+	return d.asUser(func() error {
+		if exists(set) {
+			return nil
+		}
+		if err := errors.Join(os.RemoveAll(partial), os.Mkdir(partial, 0o700)); err != nil {
+			return err
+		}
+		defer os.RemoveAll(partial)
+		for _, s := range all {
+			if s.timeline == timeline && s.number >= uint64(fork)/c.segmentSize {
+				if err := errors.Join(ctx.Err(), copyFile(filepath.Join(wal, s.name), filepath.Join(partial, s.name))); err != nil {
+					return fmt.Errorf("cannot save the divergent WAL: %w", err)
+				}
+			}
+		}
+		if err := smallfile.Replace(filepath.Join(partial, commitsFile), fmt.Appendln(nil, commits), 0o600); err != nil {
+			return err
+		}
+		return rename(partial, set)
+	})
+}
+
+// countCommits returns -1 if pg_waldump prints no statistics. Its exit status means nothing, because the end of the WAL is an error.
+func (d *Driver) countCommits(ctx context.Context, wal string, timeline uint32, from native.Position) (commits int64) {
+	out, _, _ := d.tryTool(ctx, "pg_waldump", "-p", wal, "-t", fmt.Sprint(timeline), "-s", d.Format(from), "--stats=record")
+	if !strings.Contains(out, "\nTotal") {
+		return -1
+	}
+	for line := range strings.Lines(out) {
+		if f := strings.Fields(line); len(f) > 1 && (strings.HasPrefix(f[0], "Transaction/COMMIT") || f[0] == "Transaction/PREPARE") {
+			n, _ := strconv.ParseInt(f[1], 10, 64)
+			commits += n
+		}
+	}
+	return commits
+}
+
+// Divergent lists the saved data.
+func (d *Driver) Divergent() (sets []native.Divergent, err error) {
+	err = d.asUser(func() error {
+		entries, err := os.ReadDir(d.divergentDir())
+		for _, e := range entries {
+			set := native.Divergent{Path: filepath.Join(d.divergentDir(), e.Name()), Whole: strings.HasPrefix(e.Name(), "data-"), Commits: -1}
+			if text, err := readLimited(filepath.Join(set.Path, commitsFile), 64); err == nil {
+				_, _ = fmt.Sscan(string(text), &set.Commits) // it stays unknown
+			}
+			sets = append(sets, set)
+		}
+		if errors.Is(err, os.ErrNotExist) {
+			return nil
+		}
+		return err
+	})
+	return sets, err
+}
+
+// PrepareRewind makes the primary write a checkpoint on its current timeline, from which pg_rewind reads that timeline.
+func (d *Driver) PrepareRewind(ctx context.Context, hosts []string) error {
+	conn, err := d.connectTo(ctx, hosts)
+	if err != nil {
+		return err
+	}
+	defer hangUp(conn)
+	rows, err := queryOn(ctx, conn, `select lpad(upper(to_hex((pg_control_checkpoint()).timeline_id)), 8, '0') = left(pg_walfile_name(pg_current_wal_lsn()), 8)`)
+	if err == nil && rows[0][0] != "t" {
+		_, err = queryOn(ctx, conn, "checkpoint")
+	}
+	return err
+}
+
+// Rewind undoes the divergent writes of a server that was shut down cleanly. After an error, the data directory is not usable.
+func (d *Driver) Rewind(ctx context.Context, hosts []string) error {
+	d.Close()
+	out, err := d.tool(ctx, "pg_rewind", "--no-ensure-shutdown", "-D", d.dataDir(), "--source-server", d.connInfo(hosts, "hanode_rewind")+" dbname=postgres")
+	if err == nil && strings.Contains(out, "no rewind required") {
+		return errors.New("pg_rewind did not remove the divergent WAL")
+	}
+	return errors.Join(err, d.markStandby(d.dataDir()))
+}
+
+func (d *Driver) markStandby(dir string) error {
+	_, err := d.writeFile(filepath.Join(dir, "standby.signal"), "")
+	return err
+}
+
+// Clone copies the primary into the work directory. The data directory stays unchanged until Install.
+func (d *Driver) Clone(ctx context.Context, hosts []string) error {
+	clone := filepath.Join(d.workDir(), "clone")
+	remove := func() error { return d.asUser(func() error { return os.RemoveAll(clone) }) }
+	if err := remove(); err != nil {
+		return err
+	}
+	_, err := d.tool(ctx, "pg_basebackup", "-D", clone, "-d", d.connInfo(hosts, cloneName(d.Self)), "--no-password", "--checkpoint=fast",
+		"--wal-method=stream", "--slot", slotName(d.Self), "--no-manifest")
+	if err != nil {
+		return errors.Join(err, remove())
+	}
+	return d.markStandby(clone)
+}
+
+// Install replaces the data directory with the clone. With keep, the old directory becomes divergent data.
+func (d *Driver) Install(keep bool) error {
+	d.Close()
+	d.gapSince = time.Time{}
+	return d.asUser(func() error {
+		old := filepath.Join(d.workDir(), "replaced")
+		if err := os.RemoveAll(old); err != nil {
+			return err
+		}
+		to := old
+		if keep {
+			to = filepath.Join(d.divergentDir(), "data-"+time.Now().UTC().Format("20060102-150405.000"))
+		}
+		if exists(d.dataDir()) {
+			if err := rename(d.dataDir(), to); err != nil {
+				return err
+			}
+		}
+		if err := rename(filepath.Join(d.workDir(), "clone"), d.dataDir()); err != nil {
+			return err
+		}
+		return os.RemoveAll(old)
+	})
+}

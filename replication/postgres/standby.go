@@ -1,0 +1,186 @@
+package postgres
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/replication/native"
+)
+
+// gapConfirmed is how long a standby may try other sources of WAL, such as an archive, before it is cloned again.
+const gapConfirmed = 5 * time.Second
+
+// connInfo is the libpq connection string for a primary with these addresses. It contains no password.
+func (d *Driver) connInfo(hosts []string, name string) string {
+	return fmt.Sprintf("host=%s port=%d user=%s passfile=%s application_name=%s connect_timeout=2 keepalives_idle=5 keepalives_interval=2 keepalives_count=5",
+		quoteOption(strings.Join(hosts, ",")), d.Spec().Replication.Port, Role, quoteOption(d.passFile()), name)
+}
+
+func (d *Driver) passFile() string { return filepath.Join(d.workDir(), "pgpass") }
+
+// connectTo opens a connection to a primary, and stores the password where PostgreSQL's own programs read it.
+func (d *Driver) connectTo(ctx context.Context, hosts []string) (*pgconn.PgConn, error) {
+	password, err := d.readPassword()
+	if err != nil {
+		return nil, err
+	}
+	if err := d.makeWorkDir(); err != nil {
+		return nil, err
+	}
+	if _, err := d.writeFile(d.passFile(), "*:*:*:"+Role+":"+strings.NewReplacer(`\`, `\\`, ":", `\:`).Replace(password)+"\n"); err != nil {
+		return nil, err
+	}
+	cfg, err := pgconn.ParseConfig(fmt.Sprintf("host=%s port=%d user=%s dbname=postgres application_name=hanode connect_timeout=2 search_path=pg_catalog",
+		quoteOption(strings.Join(hosts, ",")), d.Spec().Replication.Port, Role))
+	if err != nil {
+		return nil, err
+	}
+	cfg.Password = password
+	c, err := pgconn.ConnectConfig(ctx, cfg)
+	switch reply, ok := serverError(err); {
+	case ok && reply.Code == cannotConnectNow:
+		return nil, fmt.Errorf("%w: %s", native.ErrNoPrimary, reply.Message)
+	case ok:
+		return nil, fmt.Errorf("the primary refused the connection: %s. Its pg_hba.conf must admit %s to the databases postgres and replication, and %s must be the same on all nodes",
+			reply.Message, Role, d.Spec().Replication.PasswordFile)
+	case err != nil:
+		return nil, fmt.Errorf("%w at %s, port %d; PostgreSQL must listen there", native.ErrNoPrimary, strings.Join(hosts, " or "), d.Spec().Replication.Port)
+	}
+	return c, nil
+}
+
+const compareSQL = `
+select current_setting('hanode.tenure', true), (pg_control_system()).system_identifier, pg_current_wal_flush_lsn(), t,
+  case when t > '00000001' then encode(pg_read_binary_file('pg_wal/' || t || '.history'), 'hex') end,
+  (select '00000000' || min(substr(f, 9)) from pg_ls_dir('pg_wal', false, false) f where f ~ '^[0-9A-F]{24}$')
+from left(pg_walfile_name(pg_current_wal_lsn()), 8) t`
+
+// Compare asks the primary at these addresses who it is. With local, it also relates the data directory to the primary's history.
+func (d *Driver) Compare(ctx context.Context, hosts []string, local bool) (out native.Comparison, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	var c control
+	if local { // before the primary is asked, so that a streaming standby does not appear to be ahead of it
+		if c, err = d.readControl(ctx); err != nil {
+			return out, err
+		}
+	}
+	conn, err := d.connectTo(ctx, hosts)
+	if err != nil {
+		return out, err
+	}
+	defer hangUp(conn)
+	rows, err := queryOn(ctx, conn, compareSQL)
+	if reply, ok := serverError(err); err != nil && (!ok || reply.Code == "55000") { // the server is in recovery
+		return out, fmt.Errorf("%w: %v", native.ErrNoPrimary, err)
+	} else if err != nil {
+		return out, fmt.Errorf("cannot read the primary's history: %w", err)
+	}
+	row := rows[0]
+	tenure, _ := strconv.ParseUint(row[0], 10, 64)
+	identity, _ := strconv.ParseInt(row[1], 10, 64) // SQL shows it as a signed number
+	out = native.Comparison{Tenure: cluster.Epoch(tenure), Identity: strconv.FormatUint(uint64(identity), 10), Relation: native.Unrelated}
+	if !local || out.Identity != c.identity {
+		return out, nil
+	}
+	timeline, _ := strconv.ParseUint(row[3], 16, 32)
+	file, _ := hex.DecodeString(row[4])
+	oldest, _ := c.parseSegment(row[5])
+	out.Relation, out.Fork, err = d.relate(ctx, &c, append(parseHistory(string(file)), span{uint32(timeline), parseLSN(row[2])}), oldest.number)
+	return out, err
+}
+
+// span is a timeline and the position at which it ends.
+type span struct {
+	timeline uint32
+	end      native.Position
+}
+
+func parseHistory(file string) (spans []span) {
+	for line := range strings.Lines(file) {
+		if f := strings.Fields(line); len(f) >= 2 {
+			if timeline, err := strconv.ParseUint(f[0], 10, 32); err == nil {
+				spans = append(spans, span{uint32(timeline), parseLSN(f[1])})
+			}
+		}
+	}
+	return spans
+}
+
+// ownWAL returns the replica's latest timeline, and all its segments.
+func (d *Driver) ownWAL(c *control) (timeline uint32, all []segment, err error) {
+	if all, err = d.segments(c); len(all) == 0 {
+		return c.timeline, nil, err
+	}
+	return max(c.timeline, all[len(all)-1].timeline), all, err
+}
+
+// relate compares the data directory with the primary's history, whose last span is its current timeline. oldest is its first segment.
+func (d *Driver) relate(ctx context.Context, c *control, history []span, oldest uint64) (native.Relation, native.Position, error) {
+	timeline, all, err := d.ownWAL(c)
+	if err != nil {
+		return 0, 0, err
+	}
+	at := slices.IndexFunc(history, func(s span) bool { return s.timeline == timeline })
+	if at < 0 {
+		return native.Unrelated, 0, nil
+	}
+	if own, err := d.readFile(filepath.Join(d.dataDir(), "pg_wal", fmt.Sprintf("%08X.history", timeline))); err == nil && !slices.Equal(parseHistory(string(own)), history[:at]) {
+		return native.Unrelated, 0, nil
+	}
+	fork, current := history[at].end, at == len(history)-1
+	if !current && slices.ContainsFunc(all, func(s segment) bool { return s.timeline == timeline && s.number == uint64(fork)/c.segmentSize }) {
+		out, status, err := d.tryTool(ctx, "pg_waldump", "-p", filepath.Join(d.dataDir(), "pg_wal"), "-t", fmt.Sprint(timeline), "-s", d.Format(fork), "-n", "1")
+		switch {
+		case err != nil:
+			return 0, 0, err
+		case status < 0:
+			return 0, 0, errors.New("pg_waldump was killed")
+		case strings.Contains(out, "rmgr:"):
+			return native.Diverged, fork, nil
+		}
+	}
+	if c.reached > fork || c.checkpoint == fork { // it has passed the fork, and no longer has the WAL from there
+		return native.Unrelated, 0, nil
+	}
+	var end uint64
+	for _, s := range all {
+		end = max(end, s.number)
+	}
+	if end >= oldest || end != d.gapEnd || d.gapSince.IsZero() {
+		d.gapEnd, d.gapSince = end, time.Now()
+	}
+	if time.Since(d.gapSince) >= gapConfirmed {
+		return native.Gap, 0, nil
+	}
+	return native.Behind, 0, nil
+}
+
+// Follow makes the standby stream from a primary. Compare has stored the password.
+func (d *Driver) Follow(ctx context.Context, hosts []string, tenure cluster.Epoch) error {
+	info := d.connInfo(hosts, standbyName(d.Self, tenure)) + " options='-c wal_sender_timeout=10s'"
+	changed, err := d.configure(setting{"primary_conninfo", info}, setting{"primary_slot_name", slotName(d.Self)})
+	if err != nil {
+		return err
+	}
+	if d.reload = d.reload || changed; d.reload && d.postmaster() != "" {
+		if _, err := d.tool(ctx, "pg_ctl", "reload", "-D", d.dataDir()); err != nil {
+			return err
+		}
+		d.reload = false
+	}
+	return nil
+}
+
+// Release drops the slots that a former primary has kept. They would retain WAL on a standby.
+func (d *Driver) Release(ctx context.Context) error { return d.keepSlots(ctx, 0) }
