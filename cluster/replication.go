@@ -29,9 +29,12 @@ type ReplicationSpec struct {
 // Async reports whether commits return before a standby has them. r may be nil.
 func (r *ReplicationSpec) Async() bool { return r != nil && r.Mode == ReplicationAsync }
 
-// MaxLoss is the longest period of commits that a failover loses in mode async. A primary needs the extra second to notice the lag
-// and to start waiting.
-func (r *ReplicationSpec) MaxLoss() time.Duration { return r.MaxLag + time.Second }
+// MaxLoss is the longest period of commits that a failover loses in mode async. A primary needs the extra time to notice the lag,
+// or that the database no longer answers, and to start waiting.
+func (r *ReplicationSpec) MaxLoss() time.Duration { return r.MaxLag + 3*time.Second }
+
+// Strict reports whether commits wait while there is no standby. r may be nil.
+func (r *ReplicationSpec) Strict() bool { return r != nil && r.Mode == ReplicationStrict }
 
 // Database returns the process that a replication block controls, or nil.
 func (s *ServiceSpec) Database() *ProcessSpec {
@@ -49,5 +52,5 @@ func ChangesInSync(was, is *ServiceSpec) bool {
 		return ChangesVolumes(was, is)
 	}
 	a, b := was.Replication, is.Replication
-	return a == nil || b == nil || a.Mode != b.Mode || a.MaxLag != b.MaxLag || a.DataDirectory != b.DataDirectory
+	return a == nil || b == nil || a.Async() && (!b.Async() || b.MaxLag < a.MaxLag) || a.DataDirectory != b.DataDirectory
 }

@@ -101,6 +101,8 @@ type replica struct {
 	Replica
 	at   cluster.Instant
 	gone cluster.Instant // since when it has been away from the stream
+
+	polled bool // a database reports each increase of WaitingMs. A primary that hangs reports nothing, which is not the standby's fault (N1)
 }
 
 // data is what the core keeps of a service's data.
@@ -232,7 +234,7 @@ func (c *Core) onReplica(r Replica) {
 		d.replicas = map[cluster.MemberNo]replica{}
 	}
 	was, known := d.replicas[r.Member]
-	n := replica{Replica: r, at: c.now}
+	n := replica{Replica: r, at: c.now, polled: c.rec(v) != nil && c.rec(v).Lock.Durable}
 	if !r.Connected || r.Failed != "" {
 		n.gone = c.now
 		if known && was.gone != 0 {
@@ -247,9 +249,9 @@ func (c *Core) onReplica(r Replica) {
 
 // waiting is for how long something has been waiting for a copy, or it has been away.
 func (r *replica) waiting(now cluster.Instant) time.Duration {
-	d := time.Duration(0)
-	if r.WaitingMs > 0 {
-		d = time.Duration(r.WaitingMs)*time.Millisecond + now.Sub(r.at)
+	d := time.Duration(r.WaitingMs) * time.Millisecond
+	if d > 0 && !r.polled {
+		d += now.Sub(r.at)
 	}
 	if r.gone != 0 {
 		d = max(d, now.Sub(r.gone))
@@ -332,7 +334,7 @@ func (c *Core) dataLate(v *service) bool {
 // goAlone is for an active that relies on nobody: the witness is lost, the log says that nobody else may be granted the service, and there is no
 // majority to take a Degrade.
 func (c *Core) goAlone(v *service, l *lock.Service) {
-	if !l.Sticky || !v.holder.Sticky || v.sticking || v.data.alone == l.Gen || v.unstuck == l.Gen {
+	if !l.Sticky || !v.holder.Sticky || v.sticking || v.data.alone == l.Gen || v.unstuck == l.Gen || c.spec(v) != nil && c.spec(v).Replication.Strict() {
 		return
 	}
 	v.data.alone = l.Gen // from now on it may acknowledge alone, whatever else becomes of it

@@ -24,6 +24,7 @@ type Sample struct {
 	Stored   Position // a position that Stored.Reached can verify later; 0: none
 
 	Streaming bool // a standby is receiving from its source
+	Paused    bool // a standby has stopped replaying, so its promotion could fail or end early
 
 	Overridden bool      // the primary's settings no longer make commits wait as requested
 	Standbys   []Standby // those that are connected to the primary for the current tenure
@@ -49,10 +50,11 @@ type Waits struct {
 
 // Stored describes the data of a database that is not running.
 type Stored struct {
-	Empty    bool
-	Identity string // the same for all replicas of one database
-	Standby  bool   // it would start as a standby
-	Reached  bool   // it contains the position in the receipt
+	Empty     bool
+	Directory uint64 // changes when the data directory is replaced
+	Identity  string // the same for all replicas of one database
+	Standby   bool   // it would start as a standby
+	Reached   bool   // it contains the position in the receipt
 }
 
 // Relation is how a replica's history relates to the primary's.

@@ -98,7 +98,7 @@ func (p *Primary) SetFacts(f cluster.Facts) {
 
 // WantsAlone reports whether the caller must store the flag of a node that continues alone, and then call AloneStored.
 func (p *Primary) WantsAlone() bool {
-	return p.facts.Sticky && p.facts.Alone != 0 && !p.alone && p.spec.Mode != cluster.ReplicationStrict
+	return p.facts.Sticky && p.facts.Alone != 0 && !p.alone && !p.spec.Strict()
 }
 
 // AloneStored ends all waiting until the log has dropped the standbys.
@@ -118,14 +118,9 @@ func (p *Primary) distrust(why string) {
 	}
 }
 
-// Unobserved records that the database did not answer. refused says that it is running nevertheless. A database that has
-// failed must keep its standbys in sync, because one of them has to take over.
-func (p *Primary) Unobserved(now cluster.Instant, refused bool) {
-	p.now, p.observed = now, false
-	if refused && p.spec.Async() {
-		p.distrust("has an unknown replication lag")
-	}
-}
+// Unobserved records that the database did not answer. If it has failed, its standbys must stay in sync, because one of them has to take over.
+// If it is still serving, their lag is unknown, so commits wait for them in every mode.
+func (p *Primary) Unobserved(now cluster.Instant) { p.now, p.observed = now, false }
 
 // Observe takes a sample of the primary.
 func (p *Primary) Observe(now cluster.Instant, s Sample) {
@@ -173,7 +168,7 @@ func (p *Primary) lag(b *standby) time.Duration {
 
 // awaits reports whether commits wait for a counted standby.
 func (p *Primary) awaits(b *standby) bool {
-	return !p.alone && (!p.spec.Async() || p.draining || b.inherited || p.lag(b) > p.spec.MaxLag+degradeGrace)
+	return !p.alone && (!p.spec.Async() || !p.observed || p.draining || b.inherited || p.lag(b) > p.spec.MaxLag+degradeGrace)
 }
 
 // Waits returns the standbys that commits must wait for (N1, N3).
@@ -184,7 +179,7 @@ func (p *Primary) Waits() Waits {
 			w.Members = w.Members.With(n)
 		}
 	}
-	w.Blocked = w.Members == 0 && p.spec.Mode == cluster.ReplicationStrict
+	w.Blocked = w.Members == 0 && p.spec.Strict()
 	return w
 }
 

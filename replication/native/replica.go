@@ -16,9 +16,9 @@ type Receipt struct {
 	Tenure   cluster.Epoch `json:"tenure"` // the last one that the replica has led or followed
 	Position Position      `json:"position"`
 
-	Repairing bool `json:"repairing,omitempty"` // a rewind or a replacement has begun, so the files are not usable
-	Altered   bool `json:"altered,omitempty"`   // the standby was promoted outside hanode
-	Alone     Flag `json:"alone,omitzero"`
+	Rewinding uint64 `json:"rewinding,omitempty"` // the Stored.Directory in which a rewind has begun, so that its files are not usable
+	Altered   bool   `json:"altered,omitempty"`   // the standby was promoted outside hanode
+	Alone     Flag   `json:"alone,omitzero"`
 }
 
 // Replica is the evidence about a node's own replica.
@@ -37,7 +37,7 @@ const (
 	Intact    Condition = iota
 	Adoptable           // it becomes intact with a new receipt
 	Missing
-	Broken     // a repair was interrupted
+	Broken     // a rewind was interrupted
 	Unmanaged  // hanode has not used this data
 	NotPrimary // the service would begin with a standby of some other primary
 	Altered
@@ -54,7 +54,7 @@ func (r *Replica) Judge() Condition {
 	switch {
 	case r.Stored.Empty:
 		return Missing
-	case r.managed() && r.Receipt.Repairing:
+	case r.Receipt.Rewinding != 0 && r.Receipt.Rewinding == r.Stored.Directory:
 		return Broken
 	case forced && (!r.managed() || r.Receipt.Tenure < r.Facts.Forced):
 		return Adoptable

@@ -52,7 +52,7 @@ type Driver struct {
 	accepted   []string           // the values of that setting that may be in effect
 	nudgeUntil time.Time
 	password   string // that the role was last given
-	reload     bool   // a standby has not read its changed settings yet
+	reload     bool   // the server has not read its changed settings yet
 	gapEnd     uint64 // the last segment of a standby that cannot continue
 	gapSince   time.Time
 }

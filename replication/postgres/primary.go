@@ -24,7 +24,8 @@ import (
 const observeSQL = `
 select a.application_name, w.state, w.flush_lsn, w.replay_lsn from pg_stat_get_wal_senders() w, pg_stat_get_activity(w.pid) a order by w.flush_lsn desc nulls last;
 select r, case when r then pg_last_wal_receive_lsn() else pg_current_wal_flush_lsn() end, pg_last_wal_replay_lsn(),
-  current_setting('synchronous_standby_names'), ` + commitsWait + `, (pg_stat_get_wal_receiver()).status
+  current_setting('synchronous_standby_names'), ` + commitsWait + `, (pg_stat_get_wal_receiver()).status,
+  case when r then pg_is_wal_replay_paused() end
 from pg_is_in_recovery() r`
 
 const commitsWait = `current_setting('synchronous_commit') in ('on', 'remote_apply')`
@@ -41,7 +42,7 @@ func (d *Driver) Observe(ctx context.Context) (s native.Sample, err error) {
 	own := rows[len(rows)-1]
 	s.Primary, s.Position = own[0] == "f", parseLSN(own[1])
 	if !s.Primary {
-		s.Applied, s.Streaming = parseLSN(own[2]), own[5] == "streaming"
+		s.Applied, s.Streaming, s.Paused = parseLSN(own[2]), own[5] == "streaming", own[6] == "t"
 		s.Position, s.Stored = max(s.Position, s.Applied), s.Applied
 		return s, nil
 	}
@@ -195,8 +196,8 @@ func (d *Driver) WaitFor(ctx context.Context, w native.Waits) error {
 		d.accepted = append(d.accepted, names)
 	}
 	rows, err := d.query(ctx, `select current_setting('synchronous_standby_names'), `+commitsWait)
-	if err != nil {
-		return err
+	if err != nil { // the server may still be serving its clients, whose commits must not wait for a lost standby
+		return errors.Join(err, d.reconfigure(ctx, setting{"synchronous_standby_names", names}))
 	}
 	if rows[0][0] != names || len(d.accepted) > 1 {
 		if err := d.alter(ctx, setting{"synchronous_standby_names", names}); err != nil {

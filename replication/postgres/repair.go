@@ -105,9 +105,9 @@ func (d *Driver) PrepareRewind(ctx context.Context, hosts []string) error {
 // Rewind undoes the divergent writes of a server that was shut down cleanly. After an error, the data directory is not usable.
 func (d *Driver) Rewind(ctx context.Context, hosts []string) error {
 	d.Close()
-	out, err := d.tool(ctx, "pg_rewind", "--no-ensure-shutdown", "-D", d.dataDir(), "--source-server", d.connInfo(hosts, "hanode_rewind")+" dbname=postgres")
-	if err == nil && strings.Contains(out, "no rewind required") {
-		return errors.New("pg_rewind did not remove the divergent WAL")
+	_, err := d.tool(ctx, "pg_rewind", "--no-ensure-shutdown", "-D", d.dataDir(), "--source-server", d.connInfo(hosts, "hanode_rewind")+" dbname=postgres")
+	if err == nil { // pg_rewind also succeeds if it finds nothing to do, and then writes no label
+		_, err = d.readFile(filepath.Join(d.dataDir(), "backup_label"))
 	}
 	return errors.Join(err, d.markStandby(d.dataDir()))
 }

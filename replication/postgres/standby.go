@@ -20,10 +20,13 @@ import (
 // gapConfirmed is how long a standby may try other sources of WAL, such as an archive, before it is cloned again.
 const gapConfirmed = 5 * time.Second
 
-// connInfo is the libpq connection string for a primary with these addresses. It contains no password.
-func (d *Driver) connInfo(hosts []string, name string) string {
-	return fmt.Sprintf("host=%s port=%d user=%s passfile=%s application_name=%s connect_timeout=2 keepalives_idle=5 keepalives_interval=2 keepalives_count=5",
-		quoteOption(strings.Join(hosts, ",")), d.Spec().Replication.Port, Role, quoteOption(d.passFile()), name)
+// connInfo is the libpq connection string for a primary with these addresses. It contains no password. Without tcp_user_timeout, a
+// WAL sender can block while it sends its last message to a dead node, and a checkpoint that has terminated it waits for that.
+func (d *Driver) connInfo(hosts []string, name string, options ...string) string {
+	return fmt.Sprintf("host=%s port=%d user=%s passfile=%s application_name=%s connect_timeout=2 keepalives_idle=5 keepalives_interval=2 keepalives_count=5 "+
+		"options=%s",
+		quoteOption(strings.Join(hosts, ",")), d.Spec().Replication.Port, Role, quoteOption(d.passFile()), name,
+		quoteOption(strings.Join(append(options, "-c tcp_user_timeout=15s"), " ")))
 }
 
 func (d *Driver) passFile() string { return filepath.Join(d.workDir(), "pgpass") }
@@ -59,8 +62,9 @@ func (d *Driver) connectTo(ctx context.Context, hosts []string) (*pgconn.PgConn,
 	return c, nil
 }
 
+// The current timeline ends at the insert position, which pg_rewind records in its target.
 const compareSQL = `
-select current_setting('hanode.tenure', true), (pg_control_system()).system_identifier, pg_current_wal_flush_lsn(), t,
+select current_setting('hanode.tenure', true), (pg_control_system()).system_identifier, pg_current_wal_insert_lsn(), t,
   case when t > '00000001' then encode(pg_read_binary_file('pg_wal/' || t || '.history'), 'hex') end,
   (select '00000000' || min(substr(f, 9)) from pg_ls_dir('pg_wal', false, false) f where f ~ '^[0-9A-F]{24}$')
 from left(pg_walfile_name(pg_current_wal_lsn()), 8) t`
@@ -168,8 +172,13 @@ func (d *Driver) relate(ctx context.Context, c *control, history []span, oldest 
 
 // Follow makes the standby stream from a primary. Compare has stored the password.
 func (d *Driver) Follow(ctx context.Context, hosts []string, tenure cluster.Epoch) error {
-	info := d.connInfo(hosts, standbyName(d.Self, tenure)) + " options='-c wal_sender_timeout=10s'"
-	changed, err := d.configure(setting{"primary_conninfo", info}, setting{"primary_slot_name", slotName(d.Self)})
+	info := d.connInfo(hosts, standbyName(d.Self, tenure), "-c wal_sender_timeout=10s")
+	return d.reconfigure(ctx, setting{"primary_conninfo", info}, setting{"primary_slot_name", slotName(d.Self)})
+}
+
+// reconfigure changes settings without a connection to the server.
+func (d *Driver) reconfigure(ctx context.Context, settings ...setting) error {
+	changed, err := d.configure(settings...)
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication/native"
 )
@@ -44,7 +46,7 @@ func (d *Driver) readControl(ctx context.Context) (control, error) {
 		segmentSize: number("Bytes per WAL segment"), pageSize: number("WAL block size")}
 	c.reached = max(c.checkpoint, parseLSN(field["Minimum recovery ending location"]))
 	if strings.Contains(out, "WARNING") || c.identity == "" || c.timeline == 0 || c.segmentSize == 0 || c.segmentSize > 1<<30 || c.pageSize == 0 {
-		return control{}, fmt.Errorf("the control file in %s is damaged, or belongs to another major version of PostgreSQL", d.dataDir())
+		return control{}, fmt.Errorf("the control file in %s is damaged, or belongs to another major version of PostgreSQL; on a standby, move that directory away to clone the primary", d.dataDir())
 	}
 	return c, nil
 }
@@ -123,6 +125,11 @@ func (d *Driver) Inspect(ctx context.Context, receipt native.Position) (s native
 		} else if err != nil {
 			return err
 		}
+		var st unix.Stat_t
+		if err := unix.Stat(dir, &st); err != nil {
+			return err
+		}
+		s.Directory = st.Ino
 		s.Standby = exists(filepath.Join(dir, "standby.signal"))
 		if version, err = readLimited(filepath.Join(dir, "PG_VERSION"), 64); err != nil {
 			return fmt.Errorf("%s is not empty, and is not a PostgreSQL data directory: %w", dir, err)
@@ -181,6 +188,9 @@ func (d *Driver) Prepare(primary bool, w native.Waits) error {
 	_, err := d.configure(
 		setting{"synchronous_standby_names", d.accepted[0]}, setting{"hanode.tenure", "0"},
 		setting{"primary_conninfo", ""}, setting{"primary_slot_name", ""}, setting{"recovery_target_timeline", "latest"},
+		// A standby with a recovery target acknowledges WAL that its promotion would discard.
+		setting{"recovery_target", ""}, setting{"recovery_target_lsn", ""}, setting{"recovery_target_name", ""},
+		setting{"recovery_target_time", ""}, setting{"recovery_target_xid", ""},
 		setting{"hot_standby", "on"}, setting{"fsync", "on"}, setting{"full_page_writes", "on"}, setting{"wal_log_hints", "on"},
 		setting{"max_slot_wal_keep_size", fmt.Sprintf("%dMB", d.Spec().Replication.MaxRetainedWAL>>20)},
 		setting{"wal_retrieve_retry_interval", "500ms"}, setting{"wal_receiver_status_interval", "1s"}, setting{"wal_receiver_timeout", "10s"})

@@ -152,7 +152,8 @@ func loggedReplicas(c *snapshot.Snapshot, service string) loss.Inventory {
 			continue
 		}
 		// Without a quorum the log may be stale. A sticky active may have continued alone without recording it.
-		inSync = inSync && quorum && c.Joined() && !away && (holder || !lock.Sticky && !spec.Replication.Async())
+		inSync = inSync && quorum && c.Joined() && !away && (holder || !lock.Sticky)
+		inSync = inSync && (holder || !spec.Replication.Async()) // such a standby is only within max_lag
 		inv.Replicas = append(inv.Replicas, loss.Replica{Site: membership.SiteOf(st), Node: m.Name, Holder: holder && !away, InSync: inSync,
 			Unconfirmed: lock.Ticket.Holds() && !st.Confirmed(s)})
 	}

@@ -81,7 +81,7 @@ func (r *Replicator) PrepareStandby(ctx context.Context) (start bool) {
 
 func (r *Replicator) prepareStandby() error {
 	r.answeredAt, r.startedAt, r.observeErr, r.stored.Standby = time.Time{}, time.Now(), errStopped, true
-	return r.Driver.Prepare(false, native.Waits{Blocked: r.Runner.Spec().Replication.Mode == cluster.ReplicationStrict})
+	return r.Driver.Prepare(false, native.Waits{Blocked: r.Runner.Spec().Replication.Strict()})
 }
 
 // PreparePrimary begins or continues a tenure. A running standby is promoted from now on. A stopped database is configured so

@@ -45,10 +45,10 @@ func (r *Replicator) lead(ctx context.Context, f *decide.Facts) time.Duration {
 		r.stored.Standby = false
 		l.Observe(rt.Now(), r.sample)
 	} else {
-		l.Unobserved(rt.Now(), errors.Is(r.observeErr, native.ErrRefused))
+		l.Unobserved(rt.Now())
 	}
 	r.reportStandbys() // before anything that can take time, because a Degrade may be due
-	if w := l.Waits(); r.observeErr == nil && (!l.applied || w != l.waits || r.sample.Overridden) {
+	if w := l.Waits(); !errors.Is(r.observeErr, errStopped) && (!l.applied || w != l.waits || r.sample.Overridden) {
 		err := r.Driver.WaitFor(ctx, w)
 		l.waits, l.applied, l.err = w, err == nil, errors.Join(l.err, err)
 	}
@@ -96,9 +96,9 @@ func (r *Replicator) reportStandbys() {
 	}
 }
 
-// send reports a replica to the core if it has changed. The core adds the time since a report to WaitingMs.
+// send reports a replica to the core if it has changed.
 func (r *Replicator) send(c cluster.Copy) {
-	if last, known := r.sent[c.Member]; !known || last != c || c.WaitingMs > 0 {
+	if last, known := r.sent[c.Member]; !known || last != c {
 		r.sent[c.Member] = c
 		r.Step(decide.Replica{Service: r.No, Copy: c})
 	}

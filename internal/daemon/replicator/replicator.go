@@ -96,7 +96,7 @@ type Replicator struct {
 	startedAt   time.Time
 	leading     *leading // nil: this node is not active
 	following
-	alarms
+	reported
 	sent map[cluster.MemberNo]cluster.Copy
 
 	mu        sync.Mutex

@@ -20,9 +20,10 @@ const (
 	alarmAfter   = 5 * time.Second // shorter problems are part of every start and failover
 )
 
-// alarms remembers since when each condition has been present.
-type alarms struct {
-	since     map[*alarm.Kind]time.Time
+// reported is what report remembers between two steps.
+type reported struct {
+	failing, blocked, behind, diverged condition
+
 	divergent []native.Divergent
 	listedAt  time.Time
 	ownState  decide.OwnReplica
@@ -95,6 +96,10 @@ func (r *Replicator) ownReplica(f *decide.Facts) (own api.DatabaseReplica, state
 			own.State = api.DatabasePrimary
 		}
 	case !r.asStandby:
+	case r.sample.Paused:
+		own.State, own.Why = api.DatabaseUnusable, "the standby has paused its replay. Unless that was requested, a setting such as max_connections is lower than on the primary; "+
+			"correct it and restart the standby"
+		return own, cluster.ReplicaFailed
 	case r.observeErr == nil:
 		if own.State = api.DatabaseStreaming; !r.sample.Streaming {
 			own.State = api.DatabaseConnecting
@@ -149,34 +154,35 @@ func (r *Replicator) raiseAlarms(f *decide.Facts, status *api.Replication) {
 	case errors.Is(r.rejoinErr, native.ErrNoPrimary) && !r.IsServed():
 		problem = "" // the service is down, which has its own alarm
 	}
-	if r.lasts(alarm.ReplicationFailed, problem != "", alarmAfter) {
+	if r.failing.lasts(problem != "", alarmAfter, func() { r.Clear(alarm.ReplicationFailed, r.service) }) {
 		r.Raise(alarm.ReplicationFailed, r.service, r.Node, strings.ReplaceAll(problem, "\n", "; "))
 	}
-	if r.lasts(alarm.CommitsBlocked, status.Blocked, time.Second) {
+	if r.blocked.lasts(status.Blocked, time.Second, func() { r.Clear(alarm.CommitsBlocked, r.service) }) {
 		r.Raise(alarm.CommitsBlocked, r.service)
 	}
-	if behind := standbys(f) &^ f.InSync; r.lasts(alarm.DatabaseBehind, own.State == api.DatabasePrimary && behind != 0, alarmAfter) {
+	behind := standbys(f) &^ f.InSync
+	if r.behind.lasts(own.State == api.DatabasePrimary && behind != 0, alarmAfter, func() { r.Clear(alarm.DatabaseBehind, r.service) }) {
 		r.Raise(alarm.DatabaseBehind, r.service, strings.Join(names(f, behind), " and "))
 	}
-	if at := slices.IndexFunc(r.divergent, func(d native.Divergent) bool { return d.Commits != 0 }); r.lasts(alarm.DivergentWAL, at >= 0, 0) {
+	at := slices.IndexFunc(r.divergent, func(d native.Divergent) bool { return d.Commits != 0 })
+	if r.diverged.lasts(at >= 0, 0, func() { r.Clear(alarm.DivergentWAL, r.service) }) {
 		r.Raise(alarm.DivergentWAL, r.service, r.Node, r.divergent[at].Path)
 	}
 }
 
-// lasts reports whether a condition has been present for a time, and clears its alarm when it ends.
-func (r *Replicator) lasts(k *alarm.Kind, present bool, d time.Duration) bool {
-	since, known := r.since[k]
+// condition is the cause of an alarm.
+type condition struct{ since time.Time }
+
+// lasts reports whether the condition has been present for a time. It calls ended when the condition goes away.
+func (c *condition) lasts(present bool, d time.Duration, ended func()) bool {
 	switch {
-	case !present && known:
-		delete(r.since, k)
-		r.Clear(k, r.service)
-	case present && !known:
-		if since = time.Now(); r.since == nil {
-			r.since = map[*alarm.Kind]time.Time{}
-		}
-		r.since[k] = since
+	case !present && !c.since.IsZero():
+		c.since = time.Time{}
+		ended()
+	case present && c.since.IsZero():
+		c.since = time.Now()
 	}
-	return present && time.Since(since) >= d
+	return present && time.Since(c.since) >= d
 }
 
 func names(f *decide.Facts, set cluster.MemberSet) (out []string) {

@@ -144,7 +144,7 @@ func (r *Replicator) rewind(ctx context.Context, f *decide.Facts, hosts []string
 		if err := r.Runner.StopStandby(ctx); err != nil {
 			return err
 		}
-		if err := r.receipt.store(func(x *native.Receipt) { x.Repairing = true }); err != nil {
+		if err := r.receipt.store(func(x *native.Receipt) { x.Rewinding = r.stored.Directory }); err != nil {
 			return err
 		}
 		if err := r.Driver.Rewind(ctx, hosts); err != nil {
@@ -162,12 +162,10 @@ func (r *Replicator) clone(ctx context.Context, f *decide.Facts, hosts []string,
 	if err := r.Driver.Clone(ctx, hosts); err != nil {
 		return fmt.Errorf("cannot clone the primary: %w", err)
 	}
-	// A replica that is kept must not be marked as broken, or a crash here would let the next clone discard it.
-	if !keep {
-		if err := r.receipt.store(func(x *native.Receipt) { x.Repairing = true }); err != nil {
-			return err
-		}
-	}
+	// An operator may have put other data there during the clone.
+	judged := r.stored
+	r.inspect(ctx)
+	keep = !r.stored.Empty && (keep || r.inspectErr != nil || r.stored.Directory != judged.Directory)
 	if err := r.Driver.Install(keep); err != nil {
 		return fmt.Errorf("cannot install the clone: %w", err)
 	}
@@ -218,7 +216,7 @@ func (r *Replicator) whyUnusable(f *decide.Facts) error {
 	case native.Missing:
 		return fmt.Errorf("there is no database in %s", dir)
 	case native.Broken:
-		return fmt.Errorf("the repair of %s was interrupted, so it must be cloned from a primary", dir)
+		return fmt.Errorf("the rewind of %s has not completed, so it must be cloned from a primary. To restore a backup instead, move that directory away first", dir)
 	case native.Unmanaged:
 		return fmt.Errorf("%s has not been compared with the primary", dir)
 	case native.NotPrimary:

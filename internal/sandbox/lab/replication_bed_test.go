@@ -294,6 +294,7 @@ type ack struct {
 // writers commit rows, and judge the database only by what it has answered.
 type writers struct {
 	b    *dbBed
+	sql  string
 	stop func()
 	next atomic.Int64
 	mu   sync.Mutex
@@ -302,9 +303,15 @@ type writers struct {
 
 // startWriters starts one client for each address. A client gives up on a commit after patience, and pauses between two commits.
 func (b *dbBed) startWriters(patience, pause time.Duration, addresses ...string) *writers {
+	return b.writersWith("", 0, patience, pause, addresses...)
+}
+
+// writersWith also runs other SQL in each transaction, and inserts the IDs after lastID.
+func (b *dbBed) writersWith(sql string, lastID int64, patience, pause time.Duration, addresses ...string) *writers {
 	ctx, cancel := context.WithCancel(b.ctx)
 	var clients sync.WaitGroup
-	w := &writers{b: b, stop: func() { cancel(); clients.Wait() }}
+	w := &writers{b: b, sql: sql, stop: func() { cancel(); clients.Wait() }}
+	w.next.Store(lastID)
 	b.Cleanup(w.stop)
 	for _, address := range addresses {
 		clients.Go(func() {
@@ -334,16 +341,17 @@ func (w *writers) session(ctx context.Context, address string, patience, pause t
 		return
 	}
 	defer c.Conn().Close()
+	defer context.AfterFunc(ctx, func() { c.Conn().Close() })()
 	for sleep(ctx, pause) == nil {
 		a := ack{id: w.next.Add(1), began: time.Now()}
 		// A deadline closes the connection. A cancel request would end the wait for the standby, and report success.
 		_ = c.Conn().SetDeadline(a.began.Add(patience))
-		results, err := c.Exec(context.Background(), fmt.Sprintf("insert into acks values (%d) returning pg_postmaster_start_time()", a.id)).ReadAll()
+		results, err := c.Exec(context.Background(), w.sql+fmt.Sprintf("insert into acks values (%d) returning pg_postmaster_start_time()", a.id)).ReadAll()
 		if err != nil {
 			return
 		}
-		a.ended, a.server = time.Now(), string(results[0].Rows[0][0])
 		w.mu.Lock()
+		a.ended, a.server = time.Now(), string(results[len(results)-1].Rows[0][0])
 		w.acks = append(w.acks, a)
 		w.mu.Unlock()
 	}

@@ -156,14 +156,13 @@ func TestReplicationInModeAsyncBoundsTheLoss(t *testing.T) {
 	if len(lost) == 0 || died.Sub(lost[0].ended) > 3*time.Second {
 		t.Errorf("want a loss of less than 3 s, got %d commits", len(lost))
 	}
-	if explained := b.hanodeOK("explain", "db"); !strings.Contains(strings.Join(strings.Fields(explained), " "), "possibly the commits of the last 3") {
+	if explained := b.hanodeOK("explain", "db"); !strings.Contains(strings.Join(strings.Fields(explained), " "), "possibly the commits of the last 5") {
 		t.Errorf("the loss is not stated:\n%s", explained)
 	}
 
 	b.powerOn("b")
 	b.awaitInSync()
-	w = b.startWriters(3*time.Second, 10*time.Millisecond, jobVIP)
-	w.next.Store(1 << 30)
+	w = b.writersWith("", w.next.Load(), 3*time.Second, 10*time.Millisecond, jobVIP)
 	b.stopReplication("b")
 	b.awaitDropped("b")
 	b.kill("a")
@@ -258,6 +257,55 @@ func TestReplicationContinuesWithoutTheWitnessAndTheStandby(t *testing.T) {
 	if active := b.awaitInSync(); active != "a" {
 		t.Errorf("%s is active", active)
 	}
+	w.awaitCommits()
+	w.judge()
+}
+
+func TestReplicationPromotesOnlyAStandbyThatReplays(t *testing.T) {
+	longReplicationTest(t)
+	b := newDBBed(t, "", "a", "b")
+	b.on("a", "echo \"recovery_target_time = '2001-01-01'\" >>"+dbData+"/postgresql.conf") // left over from a recovery
+	b.applySpec(b.serviceSpec("wan", "", ""))
+	b.awaitInSync()
+	w := b.startWriters(3*time.Second, 10*time.Millisecond, b.everywhere()...)
+	w.awaitCommits()
+	b.hanodeOK("switchover", "db", "--yes")
+	b.awaitInSync()
+
+	b.mustSQL(jobVIP, "alter system set max_connections = 150")
+	b.hanodeOK("service", "restart", "db", "--yes")
+	b.awaitAlarm("replication-failed", "paused its replay")
+	if _, err := b.command(b.ctx, b.running(), "switchover", "db", "--yes"); err == nil || b.db().Protection == api.Protected {
+		t.Error("the paused standby can take over")
+	}
+	b.on("a", "echo max_connections = 150 >>"+dbData+"/postgresql.conf; "+asPostgres(b.bin+"/pg_ctl -D "+dbData+" -W stop"))
+	b.awaitInSync()
+	w.judge()
+}
+
+func TestReplicationFailsOverFromAPrimaryThatHangs(t *testing.T) {
+	longReplicationTest(t)
+	b := newDBBed(t, "", "a", "b")
+	b.applySpec(b.serviceSpec("wan", "", "on_failure {\n restarts = 0\n}"))
+	b.awaitInSync()
+	w := b.startWriters(3*time.Second, 10*time.Millisecond, b.everywhere()...)
+	w.awaitCommits()
+	b.stopReplication("b") // the primary's last report says that commits are waiting
+	must(t, sleep(b.ctx, 500*time.Millisecond))
+	b.signalDB("a", "STOP", "postgres")
+	b.signalDB("b", "CONT", "walreceiver")
+	b.awaitActive("b")
+	w.awaitCommits()
+	w.judge()
+}
+
+func TestReplicationContinuesWhenThePrimaryRefusesHanode(t *testing.T) {
+	longReplicationTest(t)
+	b, w := startDB(t, "", "a", "b")
+	b.on("a", "sed -i '1i local all all reject' "+dbData+"/pg_hba.conf")
+	b.mustSQL(jobVIP, "select pg_reload_conf(), pg_sleep(0.2); select pg_terminate_backend(pid) from pg_stat_activity where application_name = 'hanode'")
+	b.awaitAlarm("replication-failed", "refused the connection")
+	b.kill("b")
 	w.awaitCommits()
 	w.judge()
 }

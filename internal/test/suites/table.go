@@ -102,6 +102,9 @@ var table = []entry{
 	{suite, "detection", "2 min", "Detection times of hung programs, disks and links", "nginx, postgresql, " + ext4, []step{
 		{env: "HANODE_DETECTION=${RUNS:-3}", packages: lab, run: "^Test(DetectionOf|LeavingUltrafast)",
 			timeout: "30m", flags: serial}}},
+	{suite, "replication", "15 min", "PostgreSQL's own replication under scripted and random faults", "postgresql, " + ext4, []step{
+		{env: untimed + "HANODE_REPLICATION=1 HANODE_REPLICATION_FAULTS=${FAULTS:-500} HANODE_SEED=${SEED:-1}", packages: lab,
+			run: "^TestReplication", timeout: "2h", flags: "-parallel 2"}}},
 	{suite, "fence", "2 min", "Fence agents that fail, hang or lie, and a shared disk", ext4, []step{
 		{env: "HANODE_FENCE=1", packages: lab, run: "TestASharedDisk|TestFencing", timeout: "30m"}}},
 	{suite, "sites", "1 h", "Two sites under rare faults", "bind9, bird2, nftables", []step{
@@ -131,7 +134,7 @@ var table = []entry{
 
 	// Models and predictions
 	{suite, "model", "hours", "The model checks with larger bounds", "", []step{
-		{env: "HANODE_MODEL=deep", packages: model + " ./cluster/ticket"},
+		{env: "HANODE_MODEL=deep", packages: model + " ./cluster/ticket ./replication/native"},
 		{env: "HANODE_MODEL=deep", packages: "./internal/test/bubble", run: "^TestModel"}}},
 	{suite, "sim", "1 h", "The simulator with more seeds", "", []step{
 		{env: "HANODE_SIM_SEEDS=${SEEDS:-10000}", packages: sim}}},
@@ -241,6 +244,10 @@ var table = []entry{
 			"--workloads create_4k_durable,untar_durable --rounds ${ROUNDS:-9}")},
 	{bench, "pgbench", "10 min", "pgbench on a volume, compared with a synchronous standby", "postgresql",
 		volbench(`pgbench --rounds ${ROUNDS:-15} ${SYSTEMS:+--systems "$SYSTEMS"}`)},
+	{bench, "patroni", "45 min", "Failover of PostgreSQL with its own replication and on a volume, compared with Patroni",
+		"postgresql, patroni, etcd-server, python3-etcd, 15 GiB in the temporary directory", []step{
+			{env: untimed + `HANODE_BENCH_PATRONI="${RUNS:-10} ${SCALE:-137}" HANODE_BENCH_SYSTEMS="$SYSTEMS"`, packages: lab,
+				run: "^TestMeasureAgainstPatroni$", timeout: "3h", flags: serial}}},
 	{bench, "drbd", "1 h", "Volumes, compared with DRBD on virtual machines", qemu + ", 8 GB of memory", []step{
 		buildPrograms,
 		{packages: vm, run: "TestBenchDRBD", env: vms + vmVolumes + "HANODE_VMS_WORKLOADS=$WORKLOADS HANODE_VMS_DISKS=$DISKS " +

@@ -360,3 +360,24 @@ service "spool" {
     size   = "10GiB"
   }
 }
+
+service "ledger" {
+  nodes = ["a", "b"]
+
+  replication {
+    engine           = "postgres"
+    data_directory   = "/srv/ledger/data"
+    password_file    = "/etc/ledger.password"
+    mode             = "async"
+    max_lag          = "10s"
+    port             = 5433
+    max_retained_wal = "1GiB"
+  }
+
+  process "postgres" {
+    start       = ["/usr/lib/postgresql/15/bin/postgres", "-D", "/srv/ledger/data"]
+    user        = "postgres"
+    standby     = "hot"
+    stop_signal = "INT"
+  }
+}

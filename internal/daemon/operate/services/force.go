@@ -77,7 +77,7 @@ func (b *Handlers) Force(ctx context.Context, r api.ForceRequest, p api.Progress
 	}
 	text, next := fmt.Sprintf("%s is now assigned to %s, epoch %d", r.Service, r.To, out.Epoch), []string{"hanode status"}
 	if target := inv.Find(r.To); s.Lock.Durable {
-		text += ". The other nodes keep their data directories as divergent data, and clone " + r.To
+		text += ". The other nodes keep their data directories as divergent data and clone " + r.To + ", or raise an alarm if they cannot"
 	} else if target != nil && target.Distrusted != "" {
 		text += ". Its replica was changed outside hanode, so the other replicas stay unchanged until you discard them"
 	} else if !plan.Risk.None() && len(inv.Replicas) > 0 {

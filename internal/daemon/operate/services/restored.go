@@ -29,6 +29,9 @@ func (b *Handlers) checkRestored(ctx context.Context, service string) error {
 			return nil, nil
 		}
 		do := "start the service when " + node + " has opened its data (hanode volume status " + service + ")"
+		if s.Lock.Durable {
+			do = "restore the database on " + node + ", then start the service"
+		}
 		if !b.Peers.IsHeard(node) && node != b.Self {
 			do += ". If that node is lost, run " + api.OpMemberReplace.Command(api.MemberRequest{Name: node}).String() + ", and provide the files on its replacement"
 		}

@@ -1,0 +1,50 @@
+package postgres
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/hanode/hanode/cluster"
+)
+
+func driverIn(dir, user string) *Driver {
+	spec := &cluster.ServiceSpec{Processes: []cluster.ProcessSpec{{Standby: "hot", User: user}},
+		Replication: &cluster.ReplicationSpec{DataDirectory: dir, PasswordFile: filepath.Join(dir, "password")}}
+	return New(Config{Spec: func() *cluster.ServiceSpec { return spec }})
+}
+
+func TestSettingsReplaceEveryEarlierValue(t *testing.T) {
+	old := "# fsync = off\nFSYNC=off\r\nwork_mem = '8MB'\n  fsync 'off'\nfsync_other = 1"
+	got := withSettings(old, []setting{{"fsync", "on"}, {"primary_conninfo", `passfile='/a\'b'`}})
+	want := "# fsync = off\nfsync = 'on'\nwork_mem = '8MB'\nfsync_other = 1\n" + `primary_conninfo = 'passfile=''/a\\''b'''` + "\n"
+	if got != want || withSettings(got, []setting{{"fsync", "on"}}) != got {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}
+
+func TestAPasswordFileAsPeopleSaveIt(t *testing.T) {
+	d := driverIn(t.TempDir(), "")
+	for content, want := range map[string]string{"secret": "secret", "\ufeffsecret \r\nmore\n": "secret", "\nsecret": "", "s\x00e\x00c\x00": "", "sécret": ""} {
+		if err := os.WriteFile(d.Spec().Replication.PasswordFile, []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := d.readPassword(); got != want || want == "" && (err == nil || strings.Contains(err.Error(), "cret")) {
+			t.Errorf("%q: got %q, %v", content, got, err)
+		}
+	}
+}
+
+func TestFilesAreWrittenWithThePermissionsOfTheDatabase(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
+	}
+	dir := t.TempDir()
+	if _, err := driverIn(dir, "nobody").configure(setting{"fsync", "on"}); !os.IsPermission(err) && (err == nil || !strings.Contains(err.Error(), "permission denied")) {
+		t.Errorf("writing to a directory of root: %v", err)
+	}
+	if _, err := driverIn(dir, "root").configure(setting{"fsync", "on"}); err != nil {
+		t.Error(err)
+	}
+}
