@@ -88,6 +88,9 @@ func (s *ServiceSpec) Backup(name string) *BackupSpec {
 
 // WhyNoDrill says why the service cannot be started in a sandbox with its data, or returns "".
 func (s *ServiceSpec) WhyNoDrill() string {
+	if s.Replication != nil {
+		return "a drill cannot run " + s.Name + ", whose database has no snapshot; test a failover with hanode switchover"
+	}
 	if len(s.Disks) > 0 {
 		return "a drill cannot use the shared disk " + s.Disks[0].Name + " of " + s.Name + ", which has no snapshot"
 	}

@@ -116,7 +116,12 @@ func (p *Proposer) once(ctx context.Context, data []byte, hops uint8) ([]byte, u
 
 // pass sends one request and turns the answer into what Apply would have said.
 func (p *Proposer) pass(ctx context.Context, serverID string, q relayRequest) ([]byte, uint64, error) {
-	a, err := p.relay.call(ctx, serverID, q)
+	// A connection to a dead leader takes more than a lease to fail, and writes may be waiting for this command.
+	leader, _, _ := p.group.Leader()
+	a, err := p.relay.callWhile(ctx, serverID, q, func() bool {
+		now, _, _ := p.group.Leader()
+		return now == leader || now == "" || now == serverID
+	})
 	switch {
 	case errors.Is(err, errNotSent):
 		p.log().Debug("relay", "to", serverID, "err", err)

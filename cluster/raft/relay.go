@@ -168,7 +168,29 @@ func oneRound(c *relayConn, q relayRequest, sent bool) (relayAnswer, error) {
 
 // call sends q to serverID. An error that wraps errNotSent means that nothing was sent.
 func (r *Relay) call(ctx context.Context, serverID string, q relayRequest) (relayAnswer, error) {
-	c, err := r.connect(ctx, serverID)
+	return r.callWhile(ctx, serverID, q, func() bool { return true })
+}
+
+// callWhile stops connecting as soon as wanted returns false. A request that has been sent is always awaited.
+func (r *Relay) callWhile(ctx context.Context, serverID string, q relayRequest, wanted func() bool) (relayAnswer, error) {
+	connecting, cancel := context.WithCancel(ctx)
+	go func() {
+		defer cancel()
+		tick := time.NewTicker(10 * time.Millisecond)
+		defer tick.Stop()
+		for {
+			select {
+			case <-connecting.Done():
+				return
+			case <-tick.C:
+				if !wanted() {
+					return
+				}
+			}
+		}
+	}()
+	c, err := r.connect(connecting, serverID)
+	cancel()
 	if err != nil {
 		return relayAnswer{}, err
 	}

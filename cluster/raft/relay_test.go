@@ -127,3 +127,18 @@ func FuzzSnapshotFrame(f *testing.F) {
 		}
 	})
 }
+
+func TestACallStopsConnectingWhenAnotherMemberLeads(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		r := NewRelay(func(ctx context.Context, _ string) (net.Conn, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}, time.Second)
+		defer r.Close()
+		start := time.Now()
+		_, err := r.callWhile(context.Background(), "x", relayRequest{kind: relayPropose}, func() bool { return time.Since(start) < 100*time.Millisecond })
+		if took := time.Since(start); !errors.Is(err, errNotSent) || took < 100*time.Millisecond || took > 120*time.Millisecond {
+			t.Fatalf("after %v: %v", took, err)
+		}
+	})
+}

@@ -121,3 +121,12 @@ func (d *decoder) dataDirectory(s *cluster.Spec, sv *cluster.ServiceSpec) {
 		}
 	}
 }
+
+func (c *inspection) replication(sv *cluster.ServiceSpec) {
+	if sv.Replication == nil || c.env.File == nil {
+		return
+	}
+	if _, err := c.env.File(sv.Replication.PasswordFile); err != nil {
+		c.say("replication password_file", fmt.Sprintf("cannot read %s: %v", sv.Replication.PasswordFile, err), "create it with the same password on every node")
+	}
+}

@@ -63,6 +63,7 @@ func Validate(s *cluster.Spec, env NodeEnv) []Problem {
 			c.regions(sv)
 			c.disks(sv)
 			c.jobs(sv)
+			c.replication(sv)
 			for j := range sv.Processes {
 				c.process(&sv.Processes[j], withDisks(sv))
 			}

@@ -57,6 +57,7 @@ func TestEachThingThatIsNotThereIsAProblemOfItsPlace(t *testing.T) {
 		"user": {func(e *NodeEnv) { e.LookupUser = func(string) (uint32, uint32, error) { return 0, 0, no } }, []string{`db|process "app" user|cannot find user app: no such thing`,
 			`db|hook "migrate" user|cannot find user app`, `db|check "exec" user|cannot find user app`, `db|alert "page" user|cannot find user app`,
 			`ledger|process "postgres" user|cannot find user postgres`}},
+		"password": {func(e *NodeEnv) { e.File = func(string) (string, error) { return "", no } }, []string{`ledger|replication password_file|cannot read /etc/ledger.password`}},
 		"group": {func(e *NodeEnv) { e.LookupGroup = func(string) (uint32, error) { return 0, no } }, []string{`db|process "app" group|cannot find group www-data`,
 			`db|process "app" groups|cannot find group ssl-cert`, `db|hook "migrate" group|www-data`, `db|check "exec" group|www-data`, `db|alert "page" group|www-data`}},
 		"unit":      {func(e *NodeEnv) { e.Unit = func(string) error { return no } }, []string{`proxy|process "nginx" systemd|nginx.service`, `db|check "systemd" systemd|app.service`}},

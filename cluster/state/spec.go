@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -33,7 +34,7 @@ func (s *State) specApply(index uint64, c *Command) Outcome {
 	if why := s.whyGroupDivides(spec, a.Away); why != "" {
 		return Outcome{Result: lock.Conflict, Text: why}
 	}
-	if why := s.whyRewindBlocks(spec); why != "" {
+	if why := cmp.Or(s.whyRewindBlocks(spec), s.WhyDatabaseSplits(spec)); why != "" {
 		return Outcome{Result: lock.Conflict, Text: why}
 	}
 	if s.Spec.N > 0 {

@@ -1,6 +1,9 @@
 package state
 
 import (
+	"fmt"
+	"slices"
+
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
 )
@@ -18,4 +21,19 @@ func (s *State) degradeForVolumes(next *cluster.Spec) {
 			l.Degrade(lock.Degrade{Epoch: l.Epoch, Gen: l.Gen, Out: l.InSync})
 		}
 	}
+}
+
+// WhyDatabaseSplits returns why a spec would let several copies of a database serve without their replication block, or "".
+func (s *State) WhyDatabaseSplits(next *cluster.Spec) string {
+	for i := range s.Services {
+		v := &s.Services[i]
+		is := next.Service(v.Name)
+		if !v.Lock.Durable || is == nil || is.HasData() || v.Lock.Holder.Node == 0 {
+			continue
+		}
+		if primary := s.MemberName(v.Lock.Holder.Node); !slices.Equal(is.Nodes, []string{primary}) {
+			return fmt.Sprintf(`without its replication block, %s could fail over to an outdated database; to remove the block, also set nodes = [%q]`, v.Name, primary)
+		}
+	}
+	return ""
 }

@@ -11,10 +11,10 @@ var (
 
 	CommitsBlocked = declare(Kind{Code: "commits-blocked", Severity: Crit, Ends: WithCopy, Part: Consequence,
 		Text:    "commits of {object} are waiting, because it has no standby and its replication mode is strict",
-		Remedy:  `bring a standby back, or apply mode = "sync" to continue on one node`,
+		Remedy:  `bring a standby back, or continue on one node: set mode = "sync", remove the unreachable nodes from nodes, and run hanode apply`,
 		Section: VolumeSection,
 		Meaning: "In mode `strict`, the database answers queries but completes no commit while it has no standby.",
-		Action:  "Bring a standby back, or change the mode to `sync`, which restarts the database.",
+		Action:  "Bring a standby back, or change the mode to `sync`, which restarts the database. The same `apply` must remove unreachable nodes from `nodes`.",
 		Clears:  "When a standby has caught up"})
 
 	DatabaseBehind = variant(StandbyBehind,

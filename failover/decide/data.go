@@ -2,6 +2,7 @@ package decide
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -163,9 +164,17 @@ func (c *Core) tellFacts(v *service) {
 		f.HoldFrom = v.sites.HoldFrom(&l.Ticket)
 	}
 	if !f.same(&d.told) {
-		d.told = f
-		c.do(FactsChanged{f})
+		c.passFacts(v, f, l.Durable)
 	}
+}
+
+// passFacts forgets what an earlier tenure of a database has reported about the standbys, because they can stay in sync across a Grant.
+func (c *Core) passFacts(v *service, f Facts, database bool) {
+	if database && f.Grant != v.data.told.Grant {
+		maps.DeleteFunc(v.data.replicas, func(n cluster.MemberNo, _ replica) bool { return n != c.self })
+	}
+	v.data.told = f
+	c.do(FactsChanged{f})
 }
 
 func (c *Core) admitted(set cluster.MemberSet) []cluster.Peer {
@@ -219,9 +228,8 @@ func (c *Core) pushed(v *service, g *Granted) {
 	f.Sticky, f.Alone, f.Rebooted = false, 0, false
 	f.Grant, f.Closed, f.HoldFrom = g.Epoch, 0, v.sites.HoldFrom(&s.Lock.Ticket)
 	f.Peers = c.copies(v, s.Lock.Eligible)
-	v.data.told = f
 	v.data.alone, v.data.waits, v.data.entering = 0, 0, 0
-	c.do(FactsChanged{f})
+	c.passFacts(v, f, s.Lock.Durable)
 }
 
 func (c *Core) onReplica(r Replica) {
@@ -264,6 +272,9 @@ func (c *Core) lost(v *service, n cluster.MemberNo) string {
 	name := c.st.MemberName(n)
 	own := c.own(n)
 	r, known := v.data.replicas[n]
+	if s := c.rec(v); s.Lock.Durable && (!known || s.Stopped) {
+		return "" // a database that has not started, or is stopping, needs no commit to return, and its standby may have the only usable data (N1)
+	}
 	if !known { // this active has just begun
 		r = replica{gone: v.holder.Since}
 	}

@@ -99,6 +99,9 @@ func (s *Runner) drainDatabase(ctx context.Context, o orderPrepare) (behind bool
 	if s.replicator == nil || !s.isCurrent(o.epoch) {
 		return false, nil
 	}
+	if o.stop && !o.sync { // the standbys are stopping too
+		return s.Spec().Replication.Async(), nil
+	}
 	s.prepared = true // so that an abandoned move ends the drain
 	complete, err := s.replicator.Drain(ctx)
 	if err != nil && !o.stop && s.WhyUnwell() == "" {

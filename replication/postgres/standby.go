@@ -57,7 +57,7 @@ func (d *Driver) connectTo(ctx context.Context, hosts []string) (*pgconn.PgConn,
 		return nil, fmt.Errorf("the primary refused the connection: %s. Its pg_hba.conf must admit %s to the databases postgres and replication, and %s must be the same on all nodes",
 			reply.Message, Role, d.Spec().Replication.PasswordFile)
 	case err != nil:
-		return nil, fmt.Errorf("%w at %s, port %d; PostgreSQL must listen there", native.ErrNoPrimary, strings.Join(hosts, " or "), d.Spec().Replication.Port)
+		return nil, fmt.Errorf("%w at %s, port %d. If it is running, check listen_addresses and the firewall", native.ErrNoPrimary, strings.Join(hosts, " or "), d.Spec().Replication.Port)
 	}
 	return c, nil
 }

@@ -19,7 +19,7 @@ func ClientsOf(s *api.Status, v *api.Service) api.Clients {
 		return api.ClientsNone
 	case s.Cluster.NotAdmitted != "" || awaitsState(*v) || partitioned(s, s.Node, v.Active): // what this node knows may be out of date
 		return api.ClientsUnknown
-	case v.State == api.StateActive && v.Protection != api.Down:
+	case v.State == api.StateActive && v.Protection != api.Down && (v.Replication == nil || !v.Replication.Blocked):
 		return api.ClientsServed
 	case !s.Cluster.Quorum && v.Active == "" && len(unreachableNodes(s, v)) > 0, mayServeAlone(s, v), mayServeRemotely(v):
 		return api.ClientsUnknown

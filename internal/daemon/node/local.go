@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
@@ -79,7 +80,7 @@ func (n *Node) Applied(index uint64, cmd *state.Command, o state.Outcome) {
 	if a := cmd.AckAlarm; a != nil && o.Err() == nil {
 		n.alerts.Ack(a.Code, a.Object)
 	}
-	if cmd.CheckPause != nil {
+	if cmd.CheckPause != nil || cmd.Grant != nil && n.isUnlisted(cmd.Grant.Service) {
 		n.specChanged()
 	}
 	n.noteMove(cmd, o)
@@ -98,6 +99,12 @@ func (n *Node) Applied(index uint64, cmd *state.Command, o state.Outcome) {
 			n.metrics.granted(s.Name, cmd, o)
 		}
 	}
+}
+
+// isUnlisted reports whether this node has kept a service only for its tenure, after the spec has removed the node from it. It runs on the loop.
+func (n *Node) isUnlisted(no cluster.ServiceNo) bool {
+	s := n.byNo(no)
+	return s != nil && !slices.Contains(s.LatestSpec().Nodes, n.dir.Identity.Name)
 }
 
 // specChanged makes the services of this node those of the spec, on the goroutine that does so.

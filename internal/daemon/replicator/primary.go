@@ -25,6 +25,7 @@ type leading struct {
 	applied    bool // the database has accepted waits
 	promotedAt time.Time
 	servedAt   time.Time
+	served     cluster.MemberSet // the standbys that have a slot
 	replayed   native.Position
 	progressAt time.Time
 	err        error // of the last step
@@ -64,8 +65,8 @@ func (r *Replicator) lead(ctx context.Context, f *decide.Facts) time.Duration {
 	for _, c := range l.CaughtUp() {
 		r.Step(decide.CaughtUp{Service: r.No, CaughtUp: c, Terms: r.Runner.Spec()})
 	}
-	if time.Since(l.servedAt) >= serveEvery {
-		l.servedAt, l.serveErr = time.Now(), r.Driver.Serve(ctx, l.tenure, standbys(f))
+	if time.Since(l.servedAt) >= serveEvery || l.served != standbys(f) {
+		l.servedAt, l.served, l.serveErr = time.Now(), standbys(f), r.Driver.Serve(ctx, l.tenure, standbys(f))
 	}
 	if l.err = cmp.Or(l.err, l.serveErr); l.draining && !l.Drained() {
 		return hurriedPoll

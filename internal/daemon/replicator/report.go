@@ -83,7 +83,10 @@ func (r *Replicator) ownReplica(f *decide.Facts) (own api.DatabaseReplica, state
 		own.Position = r.Driver.Format(r.sample.Position)
 	}
 	if err := cmp.Or(r.whyUnusable(f), r.prepareErr); err != nil {
-		own.State, own.Why = api.DatabaseUnusable, cmp.Or(r.rejoinErr, err).Error()
+		if r.rejoinErr != nil && (!errors.Is(r.rejoinErr, native.ErrNoPrimary) || r.IsServed()) {
+			err = r.rejoinErr // it says why the replica is not being repaired
+		}
+		own.State, own.Why = api.DatabaseUnusable, err.Error()
 		return own, cluster.ReplicaFailed
 	}
 	switch stopped := errors.Is(r.observeErr, errStopped) && r.Runner.DatabaseStopped(); {

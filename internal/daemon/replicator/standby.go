@@ -58,7 +58,7 @@ func (r *Replicator) follow(ctx context.Context, f *decide.Facts) time.Duration 
 		interval = primaryPoll
 	}
 	switch {
-	case f.Holder.Member == 0 || f.Holder.Member == f.Self.Member || r.inspectErr != nil:
+	case f.Holder.Inc == 0 || f.Holder.Member == f.Self.Member || r.inspectErr != nil:
 		r.rejoinErr = nil
 	case r.attached && r.sample.Streaming && f.InSync.Has(f.Self.Member):
 		r.retry = retry{}

@@ -194,3 +194,5 @@ func (r *rig) away() {
 		Serving: &api.Serving{Node: "x", State: api.StateActive, Protection: api.Protected}}
 	r.survey.Copies[0].Site, r.survey.Copies[0].Node = "paris", "a"
 }
+
+func (*localService) Database() local.Database { return nil }

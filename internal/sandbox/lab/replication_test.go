@@ -2,6 +2,7 @@ package lab
 
 import (
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -119,6 +120,9 @@ func TestReplicationInModeStrictNeverCommitsAlone(t *testing.T) {
 	b, w := startDB(t, `mode = "strict"`, "a", "b")
 	b.kill("b")
 	b.awaitAlarm("commits-blocked", "db")
+	if first, _, _ := strings.Cut(b.hanodeOK("status"), "\n\n"); strings.Contains(first, "is serving clients") {
+		t.Errorf("the status begins with %q", first)
+	}
 	if _, err := b.sql(jobVIP, time.Second, "insert into acks values (-1)"); err == nil {
 		t.Error("a commit returned without a standby")
 	}
@@ -306,6 +310,40 @@ func TestReplicationContinuesWhenThePrimaryRefusesHanode(t *testing.T) {
 	b.mustSQL(jobVIP, "select pg_reload_conf(), pg_sleep(0.2); select pg_terminate_backend(pid) from pg_stat_activity where application_name = 'hanode'")
 	b.awaitAlarm("replication-failed", "refused the connection")
 	b.kill("b")
+	w.awaitCommits()
+	w.judge()
+}
+
+func TestReplicationFailsOverWhenThePrimaryHasNoDataAtItsStart(t *testing.T) {
+	longReplicationTest(t)
+	b, w := startDB(t, "", "a", "b")
+	b.hanodeOK("service", "stop", "db", "--yes")
+	must(t, sleep(b.ctx, 4*time.Second))
+	b.on("a", "mv "+dbData+" "+dbData+".away")
+	b.background(b.host("b"), "$HANODE service start db")
+	if active := b.awaitInSync(); active != "b" {
+		t.Errorf("%s is active", active)
+	}
+	w.awaitCommits()
+	w.judge()
+}
+
+func TestReplicationIsRemovedStepByStep(t *testing.T) {
+	longReplicationTest(t)
+	b, w := startDB(t, "", "a", "b")
+	if report := b.on("a", "$HANODE verify db || true"); strings.Contains(report, "data-replicated") || strings.Contains(report, "config-same") {
+		t.Errorf("verify does not understand the block:\n%s", report)
+	}
+	b.fails(b.host("a"), 2, "hanode switchover", "drill", "run", "db")
+	file := filepath.Join(b.shared, "without.hcl")
+	must(t, os.WriteFile(file, []byte(b.specWith("wan", "", "cold")), 0o644))
+	b.fails(b.host("a"), 3, `also set nodes = ["a"]`, "apply", file, "--plan")
+
+	b.nodes = []string{"b"}
+	b.applySpec(b.serviceSpec("wan", "", ""))
+	b.awaitActive("b")
+	b.until("the former primary has stopped", func() bool { return b.on("a", "sleep 1; pgrep -c -u postgres || true") == "0" })
+	b.applySpec(b.specWith("wan", "", "cold"))
 	w.awaitCommits()
 	w.judge()
 }

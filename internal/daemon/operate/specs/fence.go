@@ -67,6 +67,9 @@ func (b *Handlers) keepsProtection(now, next *cluster.Spec, remove []string) err
 	if why, node := b.whyUnprotected(&with); why != "" {
 		return api.RefusalUntilFenced("apply refused", why, node)
 	}
+	if why := b.Cluster.Snapshot().State().WhyDatabaseSplits(next); why != "" {
+		return api.Refusal("apply refused", why, "see docs/guides/postgres-replication.md")
+	}
 	return nil
 }
 

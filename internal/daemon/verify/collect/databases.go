@@ -46,7 +46,11 @@ func (a *app) postgres() {
 	a.postgresFile(a.out.Config, true)
 	data := absolute(a.process.Dir, cmp.Or(overrides["data_directory"], a.set["data_directory"], dir))
 	a.testPostgres(data)
-	a.postgresFile(data+"/postgresql.auto.conf", false)
+	shared := a.content.String()
+	if a.postgresFile(data+"/postgresql.auto.conf", false); a.service.Replication != nil { // that file depends on the node's role
+		a.content.Reset()
+		a.content.WriteString(shared)
+	}
 	for key, value := range overrides {
 		a.set[key] = value
 	}
