@@ -295,3 +295,33 @@ func TestAFollowerThatLostTheServiceAsItCaughtUpIsLeftBehind(t *testing.T) {
 		t.Error("writers wait for it for ever")
 	}
 }
+
+// databaseBench is dataBench for a service with a replication block.
+func databaseBench(t *testing.T) *bench {
+	k := dataBench(t)
+	k.lock().Durable = true
+	return k
+}
+
+func TestAPrimaryThatStopsReportingDoesNotDropItsStandby(t *testing.T) {
+	k := databaseBench(t)
+	k.step(Replica{Service: 1, Copy: cluster.Copy{Member: b, Connected: true, WaitingMs: 100}})
+	if d := degrades(k.pass(3*time.Second, b, w)); len(d) != 0 {
+		t.Fatal("the standby was dropped for the primary's silence")
+	}
+	if d := degrades(k.step(Replica{Service: 1, Copy: cluster.Copy{Member: b, Connected: true, WaitingMs: 1800}})); len(d) == 0 {
+		t.Error("a slow standby stays in sync")
+	}
+}
+
+func TestADatabaseThatHasNotStartedDropsNoStandby(t *testing.T) {
+	k := databaseBench(t)
+	k.step(Replica{Service: 1, Copy: cluster.Copy{Member: b}})
+	v := k.c.find(1)
+	next := v.data.told
+	next.Grant++
+	k.c.passFacts(v, next, true)
+	if d := degrades(k.pass(3*time.Second, b, w)); len(d) != 0 {
+		t.Error("the standby was dropped because of the previous tenure's report")
+	}
+}

@@ -31,7 +31,11 @@ func (d *Driver) SaveDivergent(ctx context.Context, fork native.Position) error 
 	}
 	wal, partial := filepath.Join(d.dataDir(), "pg_wal"), filepath.Join(d.workDir(), "saving")
 	set := filepath.Join(d.divergentDir(), fmt.Sprintf("wal-%d-%s", timeline, strings.Replace(d.Format(fork), "/", "-", 1)))
-	commits := d.countCommits(ctx, wal, timeline, fork)
+	tail := c.tail(all, timeline, fork)
+	if len(tail) == 0 {
+		return fmt.Errorf("the WAL from %s has been removed", d.Format(fork))
+	}
+	commits := d.countCommits(ctx, tail, fork)
 	return d.asUser(func() error {
 		if exists(set) {
 			return nil
@@ -40,11 +44,9 @@ func (d *Driver) SaveDivergent(ctx context.Context, fork native.Position) error 
 			return err
 		}
 		defer os.RemoveAll(partial)
-		for _, s := range all {
-			if s.timeline == timeline && s.number >= uint64(fork)/c.segmentSize {
-				if err := errors.Join(ctx.Err(), copyFile(filepath.Join(wal, s.name), filepath.Join(partial, s.name))); err != nil {
-					return fmt.Errorf("cannot save the divergent WAL: %w", err)
-				}
+		for _, s := range tail {
+			if err := errors.Join(ctx.Err(), copyFile(filepath.Join(wal, s.name), filepath.Join(partial, s.name))); err != nil {
+				return fmt.Errorf("cannot save the divergent WAL: %w", err)
 			}
 		}
 		if err := smallfile.Replace(filepath.Join(partial, commitsFile), fmt.Appendln(nil, commits), 0o600); err != nil {
@@ -55,8 +57,8 @@ func (d *Driver) SaveDivergent(ctx context.Context, fork native.Position) error 
 }
 
 // countCommits returns -1 if pg_waldump prints no statistics. Its exit status means nothing, because the end of the WAL is an error.
-func (d *Driver) countCommits(ctx context.Context, wal string, timeline uint32, from native.Position) (commits int64) {
-	out, _, _ := d.tryTool(ctx, "pg_waldump", "-p", wal, "-t", fmt.Sprint(timeline), "-s", d.Format(from), "--stats=record")
+func (d *Driver) countCommits(ctx context.Context, tail []segment, from native.Position) (commits int64) {
+	out, _, _ := d.dumpWAL(ctx, tail, from, "--stats=record")
 	if !strings.Contains(out, "\nTotal") {
 		return -1
 	}

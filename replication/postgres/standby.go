@@ -129,6 +129,21 @@ func (d *Driver) ownWAL(c *control) (timeline uint32, all []segment, err error) 
 	return max(c.timeline, all[len(all)-1].timeline), all, err
 }
 
+// tail returns the segments of a timeline from a position on, or none if the segment with that position is missing.
+func (c *control) tail(all []segment, timeline uint32, from native.Position) []segment {
+	first := uint64(from) / c.segmentSize
+	tail := slices.DeleteFunc(slices.Clone(all), func(s segment) bool { return s.timeline != timeline || s.number < first })
+	if len(tail) == 0 || tail[0].number != first {
+		return nil
+	}
+	return tail
+}
+
+// dumpWAL runs pg_waldump. It names the segments, because pg_waldump otherwise reads their size from any file, and fails if that is still empty.
+func (d *Driver) dumpWAL(ctx context.Context, tail []segment, from native.Position, option string) (output string, status int, err error) {
+	return d.tryTool(ctx, "pg_waldump", "-p", filepath.Join(d.dataDir(), "pg_wal"), "-s", d.Format(from), option, tail[0].name, tail[len(tail)-1].name)
+}
+
 // relate compares the data directory with the primary's history, whose last span is its current timeline. oldest is its first segment.
 func (d *Driver) relate(ctx context.Context, c *control, history []span, oldest uint64) (native.Relation, native.Position, error) {
 	timeline, all, err := d.ownWAL(c)
@@ -143,8 +158,8 @@ func (d *Driver) relate(ctx context.Context, c *control, history []span, oldest 
 		return native.Unrelated, 0, nil
 	}
 	fork, current := history[at].end, at == len(history)-1
-	if !current && slices.ContainsFunc(all, func(s segment) bool { return s.timeline == timeline && s.number == uint64(fork)/c.segmentSize }) {
-		out, status, err := d.tryTool(ctx, "pg_waldump", "-p", filepath.Join(d.dataDir(), "pg_wal"), "-t", fmt.Sprint(timeline), "-s", d.Format(fork), "-n", "1")
+	if tail := c.tail(all, timeline, fork); !current && len(tail) > 0 {
+		out, status, err := d.dumpWAL(ctx, tail, fork, "--limit=1")
 		switch {
 		case err != nil:
 			return 0, 0, err

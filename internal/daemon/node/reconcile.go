@@ -107,6 +107,9 @@ func (n *Node) apply(ctx context.Context, want []wanted) error {
 	defer n.forgetEnded()
 	for _, s := range n.restAll(ctx, slices.DeleteFunc(n.list(), func(s *hosted) bool { return keep[s.No] })) {
 		n.stopService(ctx, s)
+		if s.db != nil && slices.ContainsFunc(fresh, func(w wanted) bool { return w.no == s.No && !w.spec.HasData() }) {
+			errs = errors.Join(errs, s.db.Detach())
+		}
 		if slices.ContainsFunc(fresh, func(w wanted) bool { return w.no == s.No && w.spec.HasData() }) {
 			n.madeAnew(s)
 		}

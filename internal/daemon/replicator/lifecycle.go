@@ -181,3 +181,11 @@ func (r *Replicator) Drain(ctx context.Context) (complete bool, err error) {
 	}
 	return err == nil, err
 }
+
+// Detach lets the stopped database commit without standbys, because its replication block was removed. Run must have returned.
+func (r *Replicator) Detach() error {
+	if err := r.Driver.Prepare(true, native.Waits{}); err != nil {
+		return fmt.Errorf("service %s: cannot reset synchronous_standby_names, so commits may wait until you do: %w", r.service, err)
+	}
+	return nil
+}

@@ -62,6 +62,7 @@ func TestReplicationSurvivesASwitchoverAndAFailover(t *testing.T) {
 	w.awaitCommits()
 
 	// With a's link down, the last commits are in b's WAL alone and never return.
+	b.on("b", asPostgres("sh -c 'cd "+dbData+"/pg_wal; seq -f 0000000200000000000001%02g 10 99 | xargs truncate -s 1M'")) // as if preallocated
 	must(t, b.bed.world.Cut(b.ctx, b.host("a"), b.host("b")))
 	_, _ = b.sql(b.member("b").address, 100*time.Millisecond, "insert into acks values (-1)")
 	b.kill("b")
@@ -330,7 +331,7 @@ func TestReplicationFailsOverWhenThePrimaryHasNoDataAtItsStart(t *testing.T) {
 
 func TestReplicationIsRemovedStepByStep(t *testing.T) {
 	longReplicationTest(t)
-	b, w := startDB(t, "", "a", "b")
+	b, w := startDB(t, "", "a", "b", "c")
 	if report := b.on("a", "$HANODE verify db || true"); strings.Contains(report, "data-replicated") || strings.Contains(report, "config-same") {
 		t.Errorf("verify does not understand the block:\n%s", report)
 	}
@@ -339,10 +340,11 @@ func TestReplicationIsRemovedStepByStep(t *testing.T) {
 	must(t, os.WriteFile(file, []byte(b.specWith("wan", "", "cold")), 0o644))
 	b.fails(b.host("a"), 3, `also set nodes = ["a"]`, "apply", file, "--plan")
 
-	b.nodes = []string{"b"}
+	b.nodes = []string{"b", "c"}
 	b.applySpec(b.serviceSpec("wan", "", ""))
-	b.awaitActive("b")
+	b.awaitDB("b and c are in sync", func(v *api.Service) bool { return slices.Equal(v.InSync, b.nodes) })
 	b.until("the former primary has stopped", func() bool { return b.on("a", "sleep 1; pgrep -c -u postgres || true") == "0" })
+	b.nodes = []string{b.db().Active}
 	b.applySpec(b.specWith("wan", "", "cold"))
 	w.awaitCommits()
 	w.judge()
