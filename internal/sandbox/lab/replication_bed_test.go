@@ -232,8 +232,8 @@ func (b *dbBed) signalDB(node, signal, pattern string) {
 	b.on(node, fmt.Sprintf("pkill -%s -u postgres -f %q || true", signal, pattern))
 }
 
-// connect opens a connection from the client's network namespace.
-func (b *dbBed) connect(ctx context.Context, options string) (*pgconn.PgConn, error) {
+// connect opens a connection from the client's network namespace. dial limits the TCP handshake, unless it is 0.
+func (b *dbBed) connect(ctx context.Context, options string, dial time.Duration) (*pgconn.PgConn, error) {
 	cfg, err := pgconn.ParseConfig("user=postgres sslmode=disable " + options)
 	if err != nil {
 		return nil, err
@@ -249,7 +249,7 @@ func (b *dbBed) connect(ctx context.Context, options string) (*pgconn.PgConn, er
 			}
 			defer ns.Close()
 			if err = netns.Set(ns); err == nil {
-				c, err = (&net.Dialer{Timeout: 100 * time.Millisecond}).DialContext(ctx, network, address)
+				c, err = (&net.Dialer{Timeout: dial}).DialContext(ctx, network, address)
 			}
 		}()
 		<-done
@@ -262,7 +262,7 @@ func (b *dbBed) connect(ctx context.Context, options string) (*pgconn.PgConn, er
 func (b *dbBed) sql(address string, within time.Duration, sql string) (column []string, err error) {
 	ctx, cancel := context.WithTimeout(b.ctx, within)
 	defer cancel()
-	c, err := b.connect(ctx, "host="+address)
+	c, err := b.connect(ctx, "host="+address, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -336,7 +336,7 @@ func (b *dbBed) everywhere() []string {
 func (w *writers) session(ctx context.Context, address string, patience, pause time.Duration) {
 	connecting, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	c, err := w.b.connect(connecting, "host="+address+" target_session_attrs=read-write")
+	c, err := w.b.connect(connecting, "host="+address+" target_session_attrs=read-write", 100*time.Millisecond)
 	if err != nil {
 		return
 	}
