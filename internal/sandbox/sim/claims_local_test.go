@@ -284,3 +284,5 @@ func (e ticketEnv) Ask(_ context.Context, _ string, questions []ticket.Question)
 	})
 	return answers, err
 }
+
+func (localService) Database() local.Database { return nil }
