@@ -111,7 +111,7 @@ func TestReplicationPromotesAnOutdatedStandbyOnlyByForce(t *testing.T) {
 	b.awaitInSync()
 	v := b.awaitDB("a's data is listed", func(v *api.Service) bool { return len(v.Replication.Divergent) == 1 })
 	kept := v.Replication.Divergent[0].Path
-	query := "rm " + kept + "/standby.signal; echo 'select count(*) from acks where id = -1' | (" + asPostgres(b.bin+"/postgres --single -D "+kept+" postgres") + ")"
+	query := "rm -f " + kept + "/standby.signal; echo 'select count(*) from acks where id = -1' | (" + asPostgres(b.bin+"/postgres --single -D "+kept+" postgres") + ")"
 	if out := b.on("a", query); !strings.Contains(out, `count = "1"`) {
 		t.Errorf("the commit that force gave up is not in %s: %s", kept, out)
 	}
