@@ -91,8 +91,11 @@ type ServiceSpec struct {
 
 // HasData says that the service has a volume, a region or a replication block, so that only an in-sync member may be granted it. How a region's checkpoints are made does
 // not matter: one that has returned is held by every in-sync member.
-func (s *ServiceSpec) HasData() bool {
-	return len(s.Volumes) > 0 || len(s.Memories) > 0 || s.Replication != nil
+func (s *ServiceSpec) HasData() bool { return s.HasFiles() || len(s.Memories) > 0 }
+
+// HasFiles reports whether the service's replicas are on disk, in volumes or in a database's data directory. s may be nil.
+func (s *ServiceSpec) HasFiles() bool {
+	return s != nil && (len(s.Volumes) > 0 || s.Replication != nil)
 }
 
 // Process returns the named process, or nil.

@@ -98,7 +98,7 @@ func (s *State) restored(r *Restored) Outcome {
 		v := Service{Name: old.Name, Lock: lock.Service{Epoch: old.Epoch + forkEpochs, Gen: old.Gen + 1}, Stopped: true, StoppedBy: fmt.Sprintf("restore of cluster %.8s", r.From)}
 		v.Lock.Ticket, v.MAC, v.VRID = old.Ticket, old.MAC, old.VRID
 		v.Lock.Ticket.Recover()
-		if spec := s.compiled.Service(old.Name); s.FeatureLevel >= cluster.LevelEvidence && spec != nil && (len(spec.Volumes) > 0 || spec.Replication != nil) {
+		if s.FeatureLevel >= cluster.LevelEvidence && s.compiled.Service(old.Name).HasFiles() {
 			// The volumes of the old cluster count as added and removed, so the node that the service starts from does not create empty ones.
 			v.Files = 2
 		}

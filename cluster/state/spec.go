@@ -106,8 +106,7 @@ func (s *State) bury(v Service) {
 
 // countFiles notes that a service has got volumes or lost them. Below countsFiles nothing but the present spec may decide.
 func (s *State) countFiles(v *Service) {
-	spec := s.compiled.Service(v.Name)
-	if has := spec != nil && (len(spec.Volumes) > 0 || spec.Replication != nil); has != (v.Files%2 == 1) {
+	if s.compiled.Service(v.Name).HasFiles() != (v.Files%2 == 1) {
 		v.Files++
 	}
 	if s.FeatureLevel < countsFiles {

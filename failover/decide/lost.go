@@ -28,7 +28,7 @@ func (c *Core) lostBy(v *service, g lock.Grant) string {
 func PromotionEvidence(st *state.State, s *state.Service) claim.Promotion {
 	p := claim.Promotion{Spec: st.Compiled().Service(s.Name), InSync: true, // the lock refuses any other replica
 		NeverServed: s.Lock.Epoch == 0 || st.NeverServed(s), FlushedAtShutdown: st.FlushedAtShutdown(s), Forked: isForked(st, s)}
-	p.Recreated = s.Lock.Holder.Node != 0 && s.Lock.Holder.Inc == 0 && p.Spec != nil && (len(p.Spec.Volumes) > 0 || p.Spec.Replication != nil) && s.Files > 1
+	p.Recreated = s.Lock.Holder.Node != 0 && s.Lock.Holder.Inc == 0 && p.Spec.HasFiles() && s.Files > 1
 	if arrival := st.Decision(s.SiteMove.Decision); arrival != nil && arrival.MayHaveLostWrites() {
 		p.LostOnArrival = arrival.Lost
 	}

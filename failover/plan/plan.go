@@ -107,7 +107,7 @@ type Service struct {
 // still names the last node, because that node's lease has to be waited for.
 func (s *Service) hasRun() bool { return s.Lock.Holder.Inc != 0 }
 
-// Async reports whether a volume of the service acknowledges writes before a replica has them.
+// Async reports whether a volume or the database of the service acknowledges writes before a replica has them.
 func (s *Service) Async() bool {
 	return s.Spec != nil && (s.Spec.Replication.Async() || slices.ContainsFunc(s.Spec.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "async" }))
 }

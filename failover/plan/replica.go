@@ -14,7 +14,7 @@ func VouchesForReplicas(l *lock.Service) bool {
 }
 
 func (s *Service) needsOpenReplica() bool {
-	return (len(s.Spec.Volumes) > 0 || s.Spec.Replication != nil) && VouchesForReplicas(s.Lock)
+	return s.Spec.HasFiles() && VouchesForReplicas(s.Lock)
 }
 
 // holderLostReplica reports whether the last active node's replica cannot be opened, is distrusted or was remounted.
