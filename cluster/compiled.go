@@ -87,6 +87,7 @@ type ServiceSpec struct {
 	Alerts        []AlertSpec   `json:"alerts,omitempty"`
 
 	Replication *ReplicationSpec `json:"replication,omitempty"`
+	Readers     *ReadersSpec     `json:"readers,omitempty"`
 }
 
 // HasData says that the service has a volume, a region or a replication block, so that only an in-sync member may be granted it. How a region's checkpoints are made does

@@ -2,6 +2,14 @@ package cluster
 
 import "time"
 
+// The engines of a replication block. All but EnginePostgres are controlled by a script.
+const (
+	EnginePostgres = "postgres"
+	EngineMariaDB  = "mariadb"
+	EngineRedis    = "redis"
+	EngineScript   = "script"
+)
+
 // The modes of a replication block.
 const (
 	ReplicationSync   = "sync"   // commits wait for the in-sync standbys, and continue if there is none
@@ -18,12 +26,18 @@ const (
 // ReplicationSpec is a replication block. The service's hot process replicates its own data, and hanode decides which node it follows.
 type ReplicationSpec struct {
 	Engine         string        `json:"engine"`
+	Script         string        `json:"script,omitempty"`
 	Mode           string        `json:"mode"`
 	MaxLag         time.Duration `json:"max_lag"`
 	DataDirectory  string        `json:"data_directory"`
 	PasswordFile   string        `json:"password_file"`
 	Port           int           `json:"port"`
 	MaxRetainedWAL int64         `json:"max_retained_wal"`
+}
+
+// CountsBytes reports whether the engine's positions are offsets in its log.
+func (r *ReplicationSpec) CountsBytes() bool {
+	return r.Engine != EngineMariaDB && r.Engine != EngineScript
 }
 
 // Async reports whether commits return before a standby has them. r may be nil.
@@ -52,5 +66,11 @@ func ChangesInSync(was, is *ServiceSpec) bool {
 		return ChangesVolumes(was, is)
 	}
 	a, b := was.Replication, is.Replication
-	return a == nil || b == nil || a.Async() && (!b.Async() || b.MaxLag < a.MaxLag) || a.DataDirectory != b.DataDirectory
+	return a == nil || b == nil || a.Async() && (!b.Async() || b.MaxLag < a.MaxLag) || a.DataDirectory != b.DataDirectory || a.Engine != b.Engine
+}
+
+// ReadersSpec is a readers block. Its service runs next to a current standby of a database, or else next to the primary.
+type ReadersSpec struct {
+	Database string        `json:"database"` // a service with a replication block
+	MaxLag   time.Duration `json:"max_lag"`
 }

@@ -165,7 +165,7 @@ func serviceBlock() *Block {
 				Level: 5, Scope: PerBlock, field: at(func(s *S) any { return &s.Fence })},
 		},
 		Blocks: []*Block{
-			vipBlock(), dnsBlock(), volumeBlock(), replicationBlock(), diskBlock(), remoteBlock(), rewindBlock(), memoryBlock(), processBlock(), checkBlock(),
+			vipBlock(), dnsBlock(), volumeBlock(), replicationBlock(), readersBlock(), diskBlock(), remoteBlock(), rewindBlock(), memoryBlock(), processBlock(), checkBlock(),
 			{
 				Name: "on_failure", Always: true, Level: 3, Class: Live, Doc: "What to do when a process exits or a check fails.",
 				Keys: onFailureKeys(NeedsStop), done: onFailureDone,

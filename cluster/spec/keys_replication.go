@@ -1,7 +1,9 @@
 package spec
 
 import (
+	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -17,20 +19,29 @@ func replicationBlock() *Block {
 		Doc:  "Uses the database's own replication instead of a volume. The database is the service's one hot process. hanode clones, promotes and rewinds it, and selects its synchronous standbys.",
 		make: func(any) any { return new(R) },
 		put:  func(parent any, _ string, v any) { parent.(*S).Replication = v.(*R) },
+		done: func(v any) {
+			r := v.(*R)
+			r.Port = cmp.Or(r.Port, map[string]int{cluster.EnginePostgres: 5432, cluster.EngineMariaDB: 3306, cluster.EngineRedis: 6379}[r.Engine])
+		},
 		each: func(parent any, f func(any)) {
 			if r := parent.(*S).Replication; r != nil {
 				f(r)
 			}
 		},
 		Keys: []Key{
-			{Name: "engine", Type: Word, Required: true, Values: []string{"postgres"}, Class: NeedsStop, Example: `"postgres"`,
-				Doc:   "The database. With postgres, it is PostgreSQL 15 or later.",
-				Level: 6, Scope: PerBlock, field: at(func(r *R) any { return &r.Engine })},
+			{Name: "engine", Type: Word, Required: true, Class: NeedsStop, Example: `"postgres"`,
+				Values: []string{cluster.EnginePostgres, cluster.EngineMariaDB, cluster.EngineRedis, cluster.EngineScript},
+				Doc:    "The database: PostgreSQL 15 or later, MariaDB 10.11, Redis 7, or any other that `script` controls.",
+				Level:  6, Scope: PerBlock, field: at(func(r *R) any { return &r.Engine })},
+			{Name: "script", Type: String, Class: NeedsStop, Example: `"/usr/local/lib/app/replication"`, syntax: pathSyntax,
+				Only:  &Cond{"engine", []string{cluster.EngineScript}},
+				Doc:   "Program on each node that reports the database's position and changes its role.",
+				Level: 6, Scope: PerBlock, field: at(func(r *R) any { return &r.Script })},
 			{Name: "data_directory", Type: String, Required: true, Class: NeedsStop, Example: `"/var/lib/postgresql/15/main"`, syntax: mountSyntax,
 				Doc:   "The data directory on each node. hanode also uses the same path with `.hanode` appended.",
 				Level: 6, Scope: PerBlock, field: at(func(r *R) any { return &r.DataDirectory })},
 			{Name: "password_file", Type: String, Required: true, Class: Live, Example: `"/etc/postgresql/replication.password"`, syntax: pathSyntax,
-				Doc:   "File on each node whose first line is the password of the role `hanode_replication`. hanode creates that role.",
+				Doc:   "File on each node whose first line is the password with which standbys connect. In PostgreSQL and MariaDB, hanode creates the user `hanode_replication` with it.",
 				Level: 6, Scope: PerBlock, field: at(func(r *R) any { return &r.PasswordFile })},
 			{Name: "mode", Type: Word, Default: cluster.ReplicationSync, Class: NeedsStop,
 				Values: []string{cluster.ReplicationSync, cluster.ReplicationStrict, cluster.ReplicationAsync},
@@ -40,10 +51,11 @@ func replicationBlock() *Block {
 				Only:  &Cond{"mode", []string{cluster.ReplicationAsync}},
 				Doc:   "A standby with more replication lag is not promoted automatically.",
 				Level: 6, Scope: PerBlock, field: at(func(r *R) any { return &r.MaxLag })},
-			{Name: "port", Type: Int, Default: 5432, Min: 1, Max: 65535, Class: NeedsStop,
-				Doc:   "The port on which the database listens at each node's own address.",
+			{Name: "port", Type: Int, Min: 1, Max: 65535, Class: NeedsStop, Example: "5433",
+				Doc:   "The port on which the database listens at each node's own address. Defaults to 5432 for postgres, 3306 for mariadb and 6379 for redis.",
 				Level: 6, Scope: PerBlock, field: at(func(r *R) any { return &r.Port })},
 			{Name: "max_retained_wal", Type: Size, Default: int64(4 << 30), Min: 64 << 20, Max: 1 << 40, Class: NeedsStop,
+				Only:  &Cond{"engine", []string{cluster.EnginePostgres}},
 				Doc:   "Maximum WAL that the primary keeps for a replication slot. A standby that is further behind is cloned again.",
 				Level: 6, Scope: PerBlock, field: at(func(r *R) any { return &r.MaxRetainedWAL })},
 		},
@@ -55,15 +67,21 @@ func (d *decoder) replication(s *cluster.Spec, sv *cluster.ServiceSpec) {
 	if sv.Replication == nil {
 		return
 	}
-	const volume = "keep the database on a volume instead (hanode spec example postgres)"
+	volume, archiving, backup := "keep the database on a volume instead", "the database's own tools", "the database's own tools"
+	if engine := sv.Replication.Engine; engine != cluster.EngineScript {
+		volume += " (hanode spec example " + engine + ")"
+	}
+	if sv.Replication.Engine == cluster.EnginePostgres {
+		archiving, backup = "WAL archiving", "pg_basebackup or a similar tool"
+	}
 	for _, c := range []struct {
 		used     bool
 		what, do string
 	}{
 		{len(sv.Volumes)+len(sv.Memories)+len(sv.Disks) > 0, "a volume, memory or disk block", "move that block to another service, and connect the two with requires"},
-		{sv.Rewind != nil, "a rewind block", "use PostgreSQL's WAL archiving for point-in-time recovery, or " + volume},
+		{sv.Rewind != nil, "a rewind block", "use " + archiving + " for point-in-time recovery, or " + volume},
 		{sv.Drill != nil, "a drill block", "test a failover with hanode switchover, or " + volume},
-		{len(sv.Backups) > 0, "a backup block", "back up with pg_basebackup or a similar tool, or " + volume},
+		{len(sv.Backups) > 0, "a backup block", "back up with " + backup + ", or " + volume},
 		{len(sv.Remotes) > 0, "a second site", volume},
 		{sv.Run == "everywhere", `run = "everywhere"`, "remove the run key, because the database has one primary"},
 	} {
@@ -72,6 +90,7 @@ func (d *decoder) replication(s *cluster.Spec, sv *cluster.ServiceSpec) {
 		}
 	}
 	d.database(sv)
+	d.engine(sv)
 	d.dataDirectory(s, sv)
 }
 
@@ -88,13 +107,37 @@ func (d *decoder) database(sv *cluster.ServiceSpec) {
 	}
 	switch at := "/process/" + db.Name; {
 	case len(db.Start) == 0:
-		d.refer(sv, at, "the database must have a start command", `write start = ["/usr/lib/postgresql/15/bin/postgres", ...]`)
+		d.refer(sv, at, "the database must have a start command", "set start to the command that runs its server in the foreground")
 	case len(db.Promote) > 0:
 		d.refer(sv, at+"/promote", "hanode promotes the database itself", "remove this key")
 	case db.User == "" || db.User == "root":
-		d.refer(sv, at, "PostgreSQL cannot run as root", `set user = "postgres"`)
-	case db.StopSignal != "INT" && len(db.Stop) == 0:
+		d.refer(sv, at, "the database cannot run as root", "set user to the owner of the data directory")
+	case sv.Replication.Engine == cluster.EnginePostgres && db.StopSignal != "INT" && len(db.Stop) == 0:
 		d.refer(sv, at, "a switchover needs PostgreSQL's fast shutdown", `set stop_signal = "INT"`)
+	}
+}
+
+// startOptions make a server start in the state that its built-in script expects, and keep its data across a restart.
+var startOptions = map[string][]string{
+	cluster.EngineMariaDB: {"--read-only", "--skip-slave-start"},
+	cluster.EngineRedis:   {"--appendonly yes", "--replicaof 127.0.0.1 0"},
+}
+
+// engine refuses what a database cannot guarantee.
+func (d *decoder) engine(sv *cluster.ServiceSpec) {
+	switch r := sv.Replication; {
+	case r.Engine == cluster.EngineScript && r.Script == "":
+		d.refer(sv, "/replication", `engine = "script" needs the key script`, "set script to the program's path")
+	case r.Engine == cluster.EngineRedis && !r.Async():
+		d.refer(sv, "/replication", "Redis cannot make a write wait for a standby, so a failover can lose writes",
+			`set mode = "async", or keep Redis on a volume to lose none (hanode spec example redis)`)
+	case r.Engine == cluster.EngineMariaDB && len(sv.Nodes) > 2:
+		d.refer(sv, "/nodes", "MariaDB cannot wait for a particular standby, so it can have only one", "list two nodes, or keep MariaDB on a volume (hanode spec example mariadb)")
+	}
+	for _, option := range startOptions[sv.Replication.Engine] {
+		if db := sv.Database(); db != nil && !strings.Contains(strings.Join(db.Start, " ")+" ", " "+option+" ") {
+			d.refer(sv, "/process/"+db.Name, "the start command must contain "+option, "see hanode spec example "+sv.Replication.Engine+"-replication")
+		}
 	}
 }
 
@@ -123,7 +166,13 @@ func (d *decoder) dataDirectory(s *cluster.Spec, sv *cluster.ServiceSpec) {
 }
 
 func (c *inspection) replication(sv *cluster.ServiceSpec) {
-	if sv.Replication == nil || c.env.File == nil {
+	if sv.Replication == nil {
+		return
+	}
+	if db := sv.Database(); db != nil && sv.Replication.Script != "" {
+		c.executable("replication script", []string{sv.Replication.Script}, db.User)
+	}
+	if c.env.File == nil {
 		return
 	}
 	if _, err := c.env.File(sv.Replication.PasswordFile); err != nil {

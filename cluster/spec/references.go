@@ -41,6 +41,7 @@ func (d *decoder) references(s *cluster.Spec) {
 		d.regions(sv)
 		d.layouts(sv)
 		d.replication(s, sv)
+		d.readers(s, sv)
 		d.rewind(s, sv)
 		d.siteFailover(sv)
 		d.named(s, sv, "requires", sv.Requires)

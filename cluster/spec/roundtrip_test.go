@@ -30,7 +30,7 @@ func specs() *rapid.Generator[*cluster.Spec] {
 		settleFencing(s)
 		settleIdentities(s)
 		for i := range s.Services {
-			s.Services[i].Replication = nil // it excludes most other blocks; TestAReplicationBlockRefusesWhatDoesNotApply renders it
+			s.Services[i].Replication, s.Services[i].Readers = nil, nil // they exclude most other blocks; TestAReplicationBlockRefusesWhatDoesNotApply renders them
 			settleRewind(&s.Services[i])
 			settleJobs(&s.Services[i])
 		}

@@ -56,8 +56,9 @@ func TestEachThingThatIsNotThereIsAProblemOfItsPlace(t *testing.T) {
 	}{
 		"user": {func(e *NodeEnv) { e.LookupUser = func(string) (uint32, uint32, error) { return 0, 0, no } }, []string{`db|process "app" user|cannot find user app: no such thing`,
 			`db|hook "migrate" user|cannot find user app`, `db|check "exec" user|cannot find user app`, `db|alert "page" user|cannot find user app`,
-			`ledger|process "postgres" user|cannot find user postgres`}},
-		"password": {func(e *NodeEnv) { e.File = func(string) (string, error) { return "", no } }, []string{`ledger|replication password_file|cannot read /etc/ledger.password`}},
+			`ledger|process "postgres" user|cannot find user postgres`, `index|process "index" user|cannot find user postgres`}},
+		"password": {func(e *NodeEnv) { e.File = func(string) (string, error) { return "", no } }, []string{`ledger|replication password_file|cannot read /etc/ledger.password`,
+			`index|replication password_file|cannot read /etc/index.password`}},
 		"group": {func(e *NodeEnv) { e.LookupGroup = func(string) (uint32, error) { return 0, no } }, []string{`db|process "app" group|cannot find group www-data`,
 			`db|process "app" groups|cannot find group ssl-cert`, `db|hook "migrate" group|www-data`, `db|check "exec" group|www-data`, `db|alert "page" group|www-data`}},
 		"unit":      {func(e *NodeEnv) { e.Unit = func(string) error { return no } }, []string{`proxy|process "nginx" systemd|nginx.service`, `db|check "systemd" systemd|app.service`}},
@@ -81,7 +82,7 @@ func TestEachThingThatIsNotThereIsAProblemOfItsPlace(t *testing.T) {
 		"executables": {func(e *NodeEnv) { e.Executable = func(string, string) error { return no } }, []string{
 			`db|hook "tell" exec|/usr/local/bin/tell cannot be executed by root`, `db|process "app" start|/usr/bin/app cannot be executed by app`, `db|process "app" stop|by app`,
 			`db|process "app" promote|by app`, `db|hook "migrate" exec|by app`, `db|check "exec" exec|/usr/local/bin/check`, `db|check "plugin" plugin|/usr/local/bin/check`,
-			`db|alert "page" exec|/usr/local/bin/page`, `ledger|process "postgres" start|by postgres`}},
+			`db|alert "page" exec|/usr/local/bin/page`, `ledger|process "postgres" start|by postgres`, `index|process "index" start|by postgres`, `index|replication script|by postgres`}},
 	} {
 		env := goodNode("a")
 		c.spoil(&env)
@@ -148,7 +149,7 @@ func TestUsersAndFilesThatDifferBetweenNodesAreTold(t *testing.T) {
 		t.Errorf("%v", p)
 	}
 	p := Compare(s, []Facts{same[0], Gather(s, other)})
-	if len(p) != 3 || p[2].Service != "ledger" || p[0].Where != `process "app" user` || !strings.Contains(p[0].What, "app:www-data differs between nodes: a 1000:33, b 1002:33") || p[1].Where != "same_files" || p[1].Service != "db" {
+	if len(p) != 4 || p[2].Service != "index" || p[3].Service != "ledger" || p[0].Where != `process "app" user` || !strings.Contains(p[0].What, "app:www-data differs between nodes: a 1000:33, b 1002:33") || p[1].Where != "same_files" || p[1].Service != "db" {
 		t.Errorf("%v", p)
 	}
 	unread := goodNode("b")

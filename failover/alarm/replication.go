@@ -7,7 +7,7 @@ var (
 		Remedy:  "fix the reported problem; hanode retries automatically, and hanode service logs {object} shows the database's output",
 		Section: VolumeSection,
 		Meaning: "The database on this node cannot be started, cloned or attached to the primary, or its replication settings cannot be changed.",
-		Action:  "Fix the reported problem. See [PostgreSQL replication](../guides/postgres-replication.md#troubleshooting)."})
+		Action:  "Fix the reported problem. See [PostgreSQL replication](../guides/postgres-replication.md#troubleshooting), or [MariaDB and Redis replication](../guides/mariadb-redis-replication.md)."})
 
 	CommitsBlocked = declare(Kind{Code: "commits-blocked", Severity: Crit, Ends: WithCopy, Part: Consequence,
 		Text:    "commits of {object} are waiting, because it has no standby and its replication mode is strict",
@@ -21,7 +21,11 @@ var (
 		"the database of {object} is not in sync on {nodes}",
 		"keep this node running until a standby has caught up, because it may have the only complete data; see hanode status {object}")
 
+	ReadersOutdated = variant(NotReady,
+		"the readers of {object} get no current data on {node}: {why}",
+		"see hanode status for the state of the database; {object} moves as soon as another node has current data")
+
 	DivergentWAL = variant(Divergent,
 		"{node} has saved data of {object} that the primary does not have, in {path}",
-		"review it as described in docs/guides/postgres-replication.md, then delete it")
+		"review it as described in docs/guides/postgres-replication.md or mariadb-redis-replication.md, then delete it")
 )

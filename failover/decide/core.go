@@ -118,6 +118,7 @@ type service struct {
 	readiness readiness
 	gaveUp    string
 	leave     string          // why it should go from here although it runs
+	outdated  string          // see plan.Active
 	clash     cluster.Instant // since when it is in the way of another service
 	gaveAt    cluster.Instant
 	again     int             // how often it has begun anew here after it was given up

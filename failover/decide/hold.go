@@ -475,7 +475,7 @@ func (c *Core) onHealth(h Health) {
 	v.report.Ready, v.report.Unhealthy, v.leave = h.Ready && !(h.Standby && v.holder.Renews()), h.Unhealthy, h.Leave
 	v.report.FenceDoubt, v.report.CheckFailed, v.report.Unverified = h.FenceDoubt, h.CheckFailed, h.Unverified
 	v.report.VerifyFailed, v.startFailed, v.retrying, v.missingPage = h.VerifyFailed, h.StartFailed, h.Retrying, h.MissingPage
-	v.report.PingFails, v.noClients = h.PingFails, h.NoClients
+	v.report.PingFails, v.noClients, v.outdated = h.PingFails, h.NoClients, h.Outdated
 	if h.Up && v.order == nil { // it has recovered while it waited for a node that can take over
 		v.gaveUp = ""
 		if h.Served {

@@ -410,6 +410,8 @@ type Health struct {
 	Then      string // what on_failure says is to follow: failover, stop, ignore
 	Leave     string // not empty: it runs here and should go to a node that is ready for it, and why
 
+	Outdated string // see plan.Active
+
 	FenceDoubt bool // this node cannot be sure to fence it
 	Standby    bool // Ready is about a standby, and says nothing of a tenure that has just begun
 

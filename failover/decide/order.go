@@ -296,7 +296,7 @@ func (c *Core) tendOrder(v *service) {
 	v.nextLook = c.now.Add(lookEvery)
 	view := c.view()
 	c.neighbours(view)
-	a := plan.Active{GaveUp: v.gaveUp, Unreached: v.leave, NoClients: v.noClients, NeverRan: c.failedToStart(v, s, v.startFailed), Heard: map[cluster.MemberNo]time.Duration{}}
+	a := plan.Active{GaveUp: v.gaveUp, Unreached: v.leave, Outdated: v.outdated, NoClients: v.noClients, NeverRan: c.failedToStart(v, s, v.startFailed), Heard: map[cluster.MemberNo]time.Duration{}}
 	if v.again > 0 {
 		a.Retrying = v.retrying
 	}

@@ -28,6 +28,7 @@ func (r *Refusal) Error() string { return r.What + ": " + r.Why + "; " + r.Do }
 type Active struct {
 	GaveUp    string                             // the processes or checks have failed for good; the text says how
 	Unreached string                             // it runs, and its clients do not reach it here; the text says why
+	Outdated  string                             // its readers get no current data here; the text says why
 	NoClients bool                               // none of them reaches it
 	Retrying  string                             // it has failed, and is being restarted only because no other node could take over
 	NeverRan  bool                               // it has not worked in this tenure, and a failed start is recorded when it leaves
@@ -63,6 +64,8 @@ func (v *View) Leave(s *Service, a Active) (to *Member, kind, why string) {
 		if to := v.other(s.unstuck()); to != nil {
 			return to, "drain", why
 		}
+	case s.Spec.Readers != nil:
+		return v.moveReaders(s, self, a.Outdated)
 	case s.Spec.Failback == "automatic" && len(s.Spec.Nodes) > 0 && s.Spec.Nodes[0] != self.Name:
 		pref := v.byName(s.Spec.Nodes[0])
 		if pref == nil || a.Heard[pref.No] < s.Spec.FailbackAfter || v.strandsDependent(s, pref) {

@@ -13,7 +13,7 @@ import (
 // Related reports whether the placement of any service depends on other services, or on the capacity of a node.
 func Related(spec *cluster.Spec) bool {
 	return spec != nil && slices.ContainsFunc(spec.Services, func(s cluster.ServiceSpec) bool {
-		return len(s.Requires)+len(s.Apart)+len(s.After) > 0 || s.Load > 0
+		return len(s.Requires)+len(s.Apart)+len(s.After) > 0 || s.Load > 0 || s.Readers != nil
 	})
 }
 

@@ -19,6 +19,9 @@ func (v *View) score(s *Service, m *Member, name string, place int) (string, int
 	if takesTurns {
 		place = turn
 	}
+	if v.hasPrimary(s, m) {
+		place += len(s.Spec.Nodes)
+	}
 	why, rank := v.rank(s, m, name, place)
 	if why != "" || s.Spec.Load == 0 || !s.hasRun() {
 		return why, rank

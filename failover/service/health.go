@@ -201,7 +201,7 @@ func (s *Runner) TellHealth() {
 		h.Unhealthy = h.Unhealthy || s.Needs.networkVerdict().unfit != ""
 	case active:
 		h.Leave, h.Unhealthy = cmp.Or(cut, s.Needs.noRoom(now), s.Needs.networkVerdict().leave), h.Unhealthy || all
-		if s.outage.failsOver && !s.isUp() {
+		if h.Outdated = s.Needs.Outdated(); s.outage.failsOver && !s.isUp() {
 			h.Retrying = s.outage.why
 		}
 		h.StartFailed, h.Served, h.MissingPage = s.failedStart(), s.hasServed, s.health.missingPage

@@ -38,6 +38,8 @@ type Needs struct {
 	full    string          // the disk of a volume that is active here
 	fullAt  cluster.Instant // since when
 
+	outdated string // why the database of its readers block is not current here
+
 	doubts        map[string]Doubt // by source; see doubts.go
 	doubtsChanged bool             // the core has not been told yet
 
@@ -108,14 +110,29 @@ func (d *Needs) SetFull(now cluster.Instant, full string) bool {
 func (d *Needs) ForTakeover(now cluster.Instant) string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return cmp.Or(d.missingToStart(now), d.network.unfit, d.doubtForTakeover())
+	return cmp.Or(d.missingToStart(now), d.network.unfit, d.doubtForTakeover(), d.outdated)
 }
 
 // onlyPingFails reports whether a check of the network is the only reason against a takeover.
 func (d *Needs) onlyPingFails(now cluster.Instant) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.network.unfit != "" && d.missingToStart(now) == "" && d.doubtForTakeover() == ""
+	return d.network.unfit != "" && d.missingToStart(now) == "" && d.doubtForTakeover() == "" && d.outdated == ""
+}
+
+// SetOutdated records why readers would get no current data on this node, and reports whether that has changed.
+func (d *Needs) SetOutdated(why string) (changed bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	changed, d.outdated = d.outdated != why, why
+	return changed
+}
+
+// Outdated returns the reason that SetOutdated has recorded.
+func (d *Needs) Outdated() string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.outdated
 }
 
 // missingToStart returns why the service could not start or be reached on this node, or "". It requires mu.

@@ -34,9 +34,9 @@ type DatabaseReplica struct {
 
 // DatabaseLag is how far a standby is behind its primary.
 type DatabaseLag struct {
-	Bytes       int64  `json:"bytes"` // not yet on the standby's disk
+	Bytes       int64  `json:"bytes"` // not yet stored by the standby; -1: the positions are not bytes
 	Ms          Millis `json:"ms"`
-	ReplayBytes int64  `json:"replay_bytes"` // on its disk, but not yet visible to queries
+	ReplayBytes int64  `json:"replay_bytes"` // stored, but not yet visible to queries; -1: as for Bytes
 }
 
 // CloneState is the progress of a clone.

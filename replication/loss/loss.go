@@ -11,6 +11,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/replication"
+	"github.com/hanode/hanode/replication/native"
 )
 
 // Inventory lists the replicas of one service at both sites, reachable or not.
@@ -56,6 +57,8 @@ type Replica struct {
 	NoHistory bool `json:"no_history,omitempty"`
 	// JournalFrom is the first sequence that the journal still has; 0: unknown.
 	JournalFrom uint64 `json:"journal_from,omitempty"`
+
+	Peer native.Peer `json:"peer,omitzero"` // for the driver of a database; the loss rule does not use it
 
 	Active    bool `json:"active,omitempty"`    // its volume server accepts writes, so Position may have advanced
 	Following bool `json:"following,omitempty"` // it receives the active's stream now

@@ -1,9 +1,9 @@
-// Package native contains the rules for a database that replicates its own data (N1 to N8 in docs/protocol.md).
+// Package native contains the rules for a database that replicates its own data (N1 to N9 in docs/protocol.md).
 //
 // The log's in-sync set decides which standby may be promoted, as it does for volumes. Primary keeps that set true: it selects the
 // standbys that commits wait for, and reports when one may join. Judge and Rejoin decide what a node may do with its own replica.
 //
-// The package is pure. A driver, such as replication/postgres, observes and controls the database, and
+// The package is pure. A driver (replication/postgres or replication/script) observes and controls the database, and
 // internal/daemon/replicator connects the two with the deciding core.
 package native
 
@@ -24,10 +24,28 @@ type Sample struct {
 	Stored   Position // a position that Stored.Reached can verify later; 0: none
 
 	Streaming bool // a standby is receiving from its source
+	Idle      bool // it neither leads nor follows, as after each start of a database with a script (N9)
 	Paused    bool // a standby has stopped replaying, so its promotion could fail or end early
 
 	Overridden bool      // the primary's settings no longer make commits wait as requested
 	Standbys   []Standby // those that are connected to the primary for the current tenure
+
+	Restarted bool              // the primary was idle, so earlier positions mean nothing (N9)
+	Lost      cluster.MemberSet // the standbys that report Peer.Restarted
+}
+
+// Peer is what a node tells the others about a database that does not know them itself (N9).
+type Peer struct {
+	Identity string `json:"identity,omitempty"`
+
+	Tenure  cluster.Epoch     `json:"tenure,omitempty"`  // of a primary that is serving
+	Run     string            `json:"run,omitempty"`     // changes with each promotion
+	Counted cluster.MemberSet `json:"counted,omitempty"` // see Primary.Counted
+
+	Follows   string   `json:"follows,omitempty"` // the Run from which a standby is streaming
+	Restarted bool     `json:"restarted,omitempty"`
+	Position  Position `json:"position,omitempty"`
+	Applied   Position `json:"applied,omitempty"`
 }
 
 // Standby is what a primary knows about one standby.
@@ -55,6 +73,7 @@ type Stored struct {
 	Identity  string // the same for all replicas of one database
 	Standby   bool   // it would start as a standby
 	Reached   bool   // it contains the position in the receipt
+	Restarted bool   // it is a standby that has not kept what it acknowledged before its last stop (N9)
 }
 
 // Relation is how a replica's history relates to the primary's.
@@ -72,6 +91,7 @@ type Comparison struct {
 	Tenure   cluster.Epoch // that the primary announces
 	Identity string        // of the primary
 	Relation Relation
+	Counted  bool     // the primary relies on this replica, and attaching it again would discard what it has not replayed (N9)
 	Fork     Position // where a diverged replica leaves the primary's history
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -11,7 +12,7 @@ import (
 	"github.com/hanode/hanode/cluster/lock"
 )
 
-// The model explores N1 to N3 over the real Primary and the real lock, for a primary on node 1 and its standbys. It has no leases: a
+// The model explores N1 to N3 and N9 over the real Primary and the real lock, for a primary on node 1 and its standbys. It has no leases: a
 // deposed primary keeps committing. Facts, proposals and the database's reload of its settings are each delayed arbitrarily.
 type world struct {
 	lock     lock.Service
@@ -23,8 +24,9 @@ type world struct {
 	written, acked       Position
 	stored               [4]Position
 	attached             [4]bool
-	alone                bool // the core has decided to continue alone
-	commands             int  // other than InSync
+	idle                 [4]bool // it has restarted, and does not follow yet
+	alone                bool    // the core has decided to continue alone
+	commands             int     // other than InSync
 }
 
 // proposal is an InSync, or a Degrade.
@@ -41,6 +43,7 @@ type bounds struct {
 	commands int
 	mode     string
 	mistake  string
+	restarts bool // a standby can restart, and loses what it has received
 }
 
 var (
@@ -86,6 +89,8 @@ func (w *world) observe(b *bounds) {
 	for _, n := range b.standbys {
 		if w.attached[n] {
 			s.Standbys = append(s.Standbys, Standby{Member: n, Position: w.stored[n], Streaming: true})
+		} else if w.idle[n] {
+			s.Lost = s.Lost.With(n)
 		}
 	}
 	w.primary.Observe(w.primary.now.Add(3*time.Second), s)
@@ -144,13 +149,16 @@ func (w *world) next(b *bounds, try func(name string, event func(*world))) {
 		})
 	}
 	for _, n := range b.standbys {
-		if w.lock.Holder.Node != n {
+		if w.lock.Holder.Node != n && !w.idle[n] {
 			try(fmt.Sprint("connect or disconnect ", n), func(w *world) { w.attached[n] = !w.attached[n] })
 		}
 		if w.attached[n] {
 			try(fmt.Sprint("replicate to ", n), func(w *world) { w.stored[n] = w.written })
 		}
-		if holds {
+		if b.restarts && holds {
+			w.nextRestart(b, n, try)
+		}
+		if holds && w.promotable(b, n) {
 			try(fmt.Sprint("grant to ", n), func(w *world) {
 				w.commit(w.lock.Grant(&group, lock.Grant{Epoch: w.lock.Epoch, To: lock.Holder{Node: n, Inc: 1}, Promises: []lock.Promise{first}}))
 				w.attached[n] = w.attached[n] && w.lock.Holder == first
@@ -168,6 +176,26 @@ func (w *world) next(b *bounds, try func(name string, event func(*world))) {
 	}
 	if w.commands < b.commands {
 		w.nextCommands(b, func(name string, event func(*world)) { try(name, func(w *world) { w.commands++; event(w) }) })
+	}
+}
+
+// replica is a standby whose log says that these members are in sync.
+func (w *world) replica(n cluster.MemberNo, inSync cluster.MemberSet) *Replica {
+	return &Replica{Self: n, Facts: cluster.Facts{Epoch: w.lock.Epoch, InSync: inSync}, Receipt: Receipt{Identity: "db"},
+		Stored: Stored{Identity: "db", Standby: true, Reached: true, Restarted: w.idle[n]}}
+}
+
+// promotable is what a node decides after it has been granted the service.
+func (w *world) promotable(b *bounds, n cluster.MemberNo) bool {
+	return w.replica(n, cluster.SetOf(n)).Judge() == Intact || b.mistake == "a restarted standby is promoted"
+}
+
+// nextRestart assumes the worst for the standby's own log, which is that it has not seen the standby join.
+func (w *world) nextRestart(b *bounds, n cluster.MemberNo, try func(name string, event func(*world))) {
+	try(fmt.Sprint("restart ", n), func(w *world) { w.stored[n], w.attached[n], w.idle[n] = 0, false, true })
+	c := Comparison{Tenure: w.primary.tenure, Identity: "db", Counted: w.primary.Counted().Has(n) && b.mistake != "a restarted standby follows while it is counted"}
+	if w.idle[n] && w.replica(n, cluster.SetOf(1)).Rejoin(c) == Follow {
+		try(fmt.Sprint("follow on ", n), func(w *world) { w.idle[n] = false })
 	}
 }
 
@@ -199,7 +227,7 @@ func (w *world) nextCommands(b *bounds, try func(name string, event func(*world)
 // violation checks I2, and the promise of mode strict.
 func (w *world) violation(b *bounds) string {
 	for _, n := range w.lock.InSync.Without(1).List() {
-		if w.stored[n] < w.acked && !w.lock.Sticky {
+		if w.stored[n] < w.acked && !w.lock.Sticky && w.promotable(b, n) {
 			return fmt.Sprintf("node %d is in sync without an acknowledged commit", n)
 		}
 	}
@@ -213,7 +241,7 @@ func (w *world) violation(b *bounds) string {
 func (w *world) key() string {
 	p := &w.primary
 	key := fmt.Append(nil, w.lock.Epoch, w.lock.Gen, w.lock.Holder, w.lock.InSync, w.lock.Sticky, w.proposed, w.requested, w.effective, w.written, w.acked, w.stored,
-		w.attached, w.alone, w.commands, p.tenure, p.alone, p.observed)
+		w.attached, w.idle, w.alone, w.commands, p.tenure, p.alone, p.observed)
 	for _, f := range append([]cluster.Facts{p.facts}, w.unread...) {
 		key = fmt.Append(key, f.Epoch, f.Gen, f.InSync, f.Sticky, f.Alone, ";")
 	}
@@ -259,10 +287,11 @@ func explore(b bounds) (trace []string, states int, promoted bool) {
 
 func TestModelKeepsEveryAcknowledgedCommit(t *testing.T) {
 	one, two := []cluster.MemberNo{2}, []cluster.MemberNo{2, 3}
-	all := []bounds{{standbys: one, writes: 1, commands: 1, mode: cluster.ReplicationSync}, {standbys: one, writes: 1, commands: 1, mode: cluster.ReplicationStrict}}
+	all := []bounds{{standbys: one, writes: 1, commands: 1, mode: cluster.ReplicationSync}, {standbys: one, writes: 1, commands: 1, mode: cluster.ReplicationStrict},
+		{standbys: one, writes: 1, mode: cluster.ReplicationSync, restarts: true}}
 	if os.Getenv("HANODE_MODEL") == "deep" {
 		all = append(all, bounds{standbys: one, writes: 1, commands: 2, mode: cluster.ReplicationSync}, bounds{standbys: one, writes: 2, commands: 1, mode: cluster.ReplicationSync},
-			bounds{standbys: two, writes: 1, mode: cluster.ReplicationSync})
+			bounds{standbys: two, writes: 1, mode: cluster.ReplicationSync}, bounds{standbys: one, writes: 1, commands: 1, mode: cluster.ReplicationSync, restarts: true})
 	}
 	for _, b := range all {
 		trace, states, promoted := explore(b)
@@ -277,6 +306,8 @@ func TestModelFindsPlantedMistakes(t *testing.T) {
 		"the barrier does not wait for the reload":               0,
 		"the standby need not reach the barrier":                 0,
 		"the primary gives up on its InSync":                     0,
+		"a restarted standby is promoted":                        0,
+		"a restarted standby follows while it is counted":        0,
 		"a deposed primary follows the log":                      0,
 		"the primary stops waiting when it proposes the Degrade": 1,
 		"a restarted primary waits only after a reload":          1,
@@ -285,7 +316,7 @@ func TestModelFindsPlantedMistakes(t *testing.T) {
 		if commands > 1 && os.Getenv("HANODE_MODEL") != "deep" {
 			continue
 		}
-		if trace, _, _ := explore(bounds{[]cluster.MemberNo{2}, 1, commands, cluster.ReplicationSync, mistake}); trace == nil {
+		if trace, _, _ := explore(bounds{[]cluster.MemberNo{2}, 1, commands, cluster.ReplicationSync, mistake, strings.HasPrefix(mistake, "a restarted standby")}); trace == nil {
 			t.Errorf("not found: %s", mistake)
 		}
 	}

@@ -67,8 +67,8 @@ func NewPrimary(self cluster.Run, spec cluster.ReplicationSpec, tenure cluster.E
 
 func (p *Primary) inSync() cluster.MemberSet { return p.facts.InSync.Without(p.self.Member) }
 
-// counted are the standbys that the log lists as in sync, or may list at any moment.
-func (p *Primary) counted() cluster.MemberSet {
+// Counted returns the standbys that the log lists as in sync, or may list at any moment.
+func (p *Primary) Counted() cluster.MemberSet {
 	set := p.inSync()
 	for n := range p.standbys {
 		if p.standbys[n].join.active {
@@ -104,12 +104,12 @@ func (p *Primary) WantsAlone() bool {
 // AloneStored ends all waiting until the log has dropped the standbys.
 func (p *Primary) AloneStored() {
 	p.alone = true
-	p.distrust("may be missing commits that were made without a quorum")
+	p.distrust(p.Counted(), "may be missing commits that were made without a quorum")
 }
 
-// distrust makes the counted standbys leave the in-sync set before they can join again.
-func (p *Primary) distrust(why string) {
-	for _, n := range p.counted().List() {
+// distrust makes standbys leave the in-sync set before they can join again.
+func (p *Primary) distrust(standbys cluster.MemberSet, why string) {
+	for _, n := range (standbys & p.Counted()).List() {
 		if s := &p.standbys[n]; s.join.active && s.join.askedAt == 0 {
 			s.join = join{}
 		} else {
@@ -125,19 +125,24 @@ func (p *Primary) Unobserved(now cluster.Instant) { p.now, p.observed = now, fal
 // Observe takes a sample of the primary.
 func (p *Primary) Observe(now cluster.Instant, s Sample) {
 	p.now, p.observed = now, true
+	if s.Restarted {
+		p.samples, p.drainMark = nil, 0
+		p.distrust(p.Counted(), "must catch up again, because the primary has restarted")
+	}
+	p.distrust(s.Lost, "has stopped following the primary, and may have lost what it had received")
 	if n := len(p.samples); n == 0 || p.samples[n-1].position < s.Position {
 		p.samples = append(p.samples[max(n-maxSamples+1, 0):], sample{now, s.Position})
 	}
 	if s.Overridden {
 		p.drainMark = 0
-		p.distrust("may be missing commits, because the replication settings were changed outside hanode")
+		p.distrust(p.Counted(), "may be missing commits, because the replication settings were changed outside hanode")
 	}
 	for i := range p.standbys {
 		n, b := cluster.MemberNo(i), &p.standbys[i]
 		at := slices.IndexFunc(s.Standbys, func(x Standby) bool { return x.Member == n })
 		if b.connected = at >= 0 && !s.Standbys[at].Cloning; at >= 0 {
 			stored := b.Position
-			if b.Standby = s.Standbys[at]; b.join.active || p.facts.InSync.Has(n) { // a new connection begins by reporting less
+			if b.Standby = s.Standbys[at]; b.unproven == "" && (b.join.active || p.facts.InSync.Has(n)) { // a new connection begins by reporting less
 				b.Position = max(b.Position, stored)
 			}
 		} else {
@@ -174,7 +179,7 @@ func (p *Primary) awaits(b *standby) bool {
 // Waits returns the standbys that commits must wait for (N1, N3).
 func (p *Primary) Waits() Waits {
 	w := Waits{Tenure: p.tenure}
-	for _, n := range p.counted().List() {
+	for _, n := range p.Counted().List() {
 		if p.awaits(&p.standbys[n]) {
 			w.Members = w.Members.With(n)
 		}
@@ -220,7 +225,7 @@ func (p *Primary) Drain(on bool) { p.draining, p.drainMark = on && p.spec.Async(
 
 // Drained reports whether every in-sync standby has every acknowledged commit.
 func (p *Primary) Drained() bool {
-	return !slices.ContainsFunc(p.counted().List(), func(n cluster.MemberNo) bool {
+	return !slices.ContainsFunc(p.Counted().List(), func(n cluster.MemberNo) bool {
 		b := &p.standbys[n]
 		return b.unproven != "" || p.spec.Async() && (p.drainMark == 0 || b.Position < p.drainMark)
 	})
@@ -239,14 +244,16 @@ func (p *Primary) Progress(n cluster.MemberNo) Progress {
 	b := &p.standbys[n]
 	out := Progress{Standby: b.Standby, Known: p.observed && b.connected && b.Position != 0}
 	if out.Cloning = out.Cloning && p.observed; out.Known {
-		out.LagBytes, out.Lag = max(int64(p.samples[len(p.samples)-1].position-b.Position), 0), p.lag(b)
+		if out.Lag = p.lag(b); p.spec.CountsBytes() {
+			out.LagBytes = max(int64(p.samples[len(p.samples)-1].position-b.Position), 0)
+		}
 	}
 	return out
 }
 
 // Copies returns the reports from which the core decides on a Degrade.
 func (p *Primary) Copies() (out []cluster.Copy) {
-	counted := p.counted()
+	counted := p.Counted()
 	all := counted
 	for _, peer := range p.facts.Peers {
 		all = all.With(peer.Member)

@@ -101,3 +101,21 @@ func TestAReconnectingStandbyIsNotTakenToBeBehind(t *testing.T) {
 		t.Fatalf("%+v", p.Copies())
 	}
 }
+
+func TestARestartOfEitherEndDropsTheStandbyOfAnIdleDatabase(t *testing.T) {
+	for _, s := range []Sample{{Primary: true, Position: 1, Restarted: true}, {Primary: true, Position: 100, Lost: cluster.SetOf(2)}} {
+		p := newPair(cluster.ReplicationAsync)
+		if p.Observe(p.clock, s); p.Copies()[0].Drop == "" {
+			t.Errorf("%+v: the standby stays in sync", s)
+		}
+	}
+}
+
+func TestLagIsMeasuredAgainAfterThePositionsRestart(t *testing.T) {
+	p := newPair(cluster.ReplicationAsync)
+	p.written, p.replied = 1, 1
+	p.Observe(p.clock, Sample{Primary: true, Position: 1, Restarted: true})
+	if p.run(500*time.Millisecond, false); p.Progress(2).Lag != 400*time.Millisecond || p.Progress(2).LagBytes != 50 {
+		t.Errorf("%+v", p.Progress(2))
+	}
+}

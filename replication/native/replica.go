@@ -41,8 +41,9 @@ const (
 	Unmanaged  // hanode has not used this data
 	NotPrimary // the service would begin with a standby of some other primary
 	Altered
-	Replaced // it is another database than in the receipt
-	Restored // it is older than the receipt
+	Replaced  // it is another database than in the receipt
+	Restored  // it is older than the receipt
+	Restarted // it is listed as in sync, but may have lost commits when it stopped
 )
 
 func (r *Replica) managed() bool { return r.Receipt.Identity != "" && r.Receipt.Lifetime == r.Lifetime }
@@ -70,6 +71,8 @@ func (r *Replica) Judge() Condition {
 		return Altered
 	case !r.Stored.Reached:
 		return Restored
+	case r.Stored.Restarted && r.Facts.InSync.Has(r.Self) && !forced:
+		return Restarted
 	}
 	return Intact
 }
@@ -92,14 +95,14 @@ const (
 	Hold                   // only an operator may remove this data
 )
 
-// Rejoin decides how a replica follows a primary (N6 to N8).
+// Rejoin decides how a replica follows a primary (N6 to N9).
 func (r *Replica) Rejoin(c Comparison) Action {
 	if c.Tenure == 0 || c.Tenure > r.Facts.Epoch || c.Tenure < r.Facts.Forced || c.Tenure < r.Receipt.Tenure && r.managed() {
 		return Wait // this node's log does not know the primary's tenure, or that tenure is over
 	}
 	condition := r.Judge()
 	action := r.repair(condition, c)
-	if r.Facts.InSync.Has(r.Self) && (action != Follow || condition != Intact) {
+	if c.Counted || r.Facts.InSync.Has(r.Self) && (action != Follow || condition != Intact) {
 		return Wait
 	}
 	return action

@@ -20,6 +20,9 @@ func TestWhatAReplicaMayDo(t *testing.T) {
 		unknown   change = func(r *Replica, _ *Comparison) { r.Receipt = Receipt{} }
 		repairing change = func(r *Replica, _ *Comparison) { r.Receipt.Rewinding, r.Stored.Directory = 7, 7 }
 		backup    change = func(r *Replica, _ *Comparison) { r.Stored.Directory = 8 }
+		restarted change = func(r *Replica, _ *Comparison) { r.Stored.Restarted = true }
+		counted   change = func(_ *Replica, c *Comparison) { c.Counted = true }
+		accepted  change = func(r *Replica, _ *Comparison) { r.Receipt.Tenure = 5 }
 		altered   change = func(r *Replica, _ *Comparison) { r.Receipt.Altered = true }
 	)
 	relation := func(is Relation) change { return func(_ *Replica, c *Comparison) { c.Relation = is } }
@@ -48,6 +51,11 @@ func TestWhatAReplicaMayDo(t *testing.T) {
 		"restored":                             {[]change{restored}, Restored, Follow},
 		"restored and in sync":                 {[]change{restored, inSync}, Restored, Wait},
 		"restored and forced":                  {[]change{restored, only, forced}, Adoptable, Wait},
+		"restarted":                            {[]change{restarted}, Intact, Follow},
+		"restarted while it joins":             {[]change{restarted, counted}, Intact, Wait},
+		"restarted and in sync":                {[]change{restarted, inSync}, Restarted, Wait},
+		"restarted before its promotion":       {[]change{restarted, only}, Restarted, Wait},
+		"restarted and forced":                 {[]change{restarted, only, forced, accepted}, Intact, Follow},
 		"replaced":                             {[]change{replaced}, Replaced, Hold},
 		"promoted by hand":                     {[]change{altered}, Altered, SetAside},
 		"an existing standby":                  {[]change{unknown}, Unmanaged, Follow},

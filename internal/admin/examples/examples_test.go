@@ -36,11 +36,15 @@ func TestEveryExampleIsAWholeSpecInTheUsualForm(t *testing.T) {
 
 func TestAnExampleTakesNodesAndAddressesOfItsReader(t *testing.T) {
 	for _, e := range All() {
-		s, wrong := spec.Parse(e.Name, []byte(e.For([]string{"lb1", "lb2", "lb3"}, []string{"192.0.2.7/24", "2001:db8::7/64"})))
+		nodes := []string{"lb1", "lb2", "lb3"}
+		if e.Name == "mariadb-replication" { // it can have only one standby
+			nodes = nodes[:2]
+		}
+		s, wrong := spec.Parse(e.Name, []byte(e.For(nodes, []string{"192.0.2.7/24", "2001:db8::7/64"})))
 		if len(wrong) > 0 {
 			t.Fatal(wrong)
 		}
-		if sv := s.Services[0]; !slices.Equal(sv.Nodes, []string{"lb1", "lb2", "lb3"}) || len(sv.VIPs) != 2 || sv.VIPs[1].Prefix.String() != "2001:db8::7/64" {
+		if sv := s.Services[0]; !slices.Equal(sv.Nodes, nodes) || len(sv.VIPs) != 2 || sv.VIPs[1].Prefix.String() != "2001:db8::7/64" {
 			t.Errorf("%s: %+v", e.Name, sv)
 		}
 		if e.For(nil, nil) != e.Text {

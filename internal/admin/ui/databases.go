@@ -43,7 +43,9 @@ func databaseText(r api.DatabaseReplica, inSync bool) string {
 	if c := r.Clone; c != nil && c.TotalBytes > 0 {
 		text += fmt.Sprintf(", %s of %s", human.Bytes(c.DoneBytes), human.Bytes(c.TotalBytes))
 	}
-	if lag := r.Lag; lag != nil {
+	if lag := r.Lag; lag != nil && lag.Bytes < 0 {
+		text += ", lag " + human.Duration(lag.Ms.D())
+	} else if lag != nil {
 		if text += ", lag " + human.Bytes(lag.Bytes); lag.Ms > 0 {
 			text += " (" + human.Duration(lag.Ms.D()) + ")"
 		}

@@ -175,7 +175,7 @@ func (b *Surveyor) OwnReplica(ctx context.Context, service string) loss.Replica 
 	if run := b.Local.Service(service); run != nil && run.Copies() != nil {
 		r = run.Copies().Replica(ctx)
 	} else if run != nil && run.Database() != nil {
-		r = run.Database().Replica()
+		r = run.Database().Replica(ctx)
 	}
 	c := b.Cluster.Detail(service)
 	r.Site, r.Node = membership.SiteOf(c.State()), b.Self

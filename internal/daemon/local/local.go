@@ -47,7 +47,7 @@ type Service interface {
 // Database is this node's replica of a database that replicates its own data.
 type Database interface {
 	Status() *api.Replication
-	Replica() loss.Replica
+	Replica(context.Context) loss.Replica
 }
 
 // Copies are this node's copies of a service's volumes and regions.

@@ -1,24 +1,34 @@
 package node
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"net"
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/link"
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/agent"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/failover/supervise"
 	"github.com/hanode/hanode/failover/supervise/launch"
+	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/cgroup"
+	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/daemon/data"
 	"github.com/hanode/hanode/internal/daemon/local"
 	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/daemon/replicator"
+	"github.com/hanode/hanode/replication/loss"
+	"github.com/hanode/hanode/replication/native"
 	"github.com/hanode/hanode/replication/postgres"
+	"github.com/hanode/hanode/replication/script"
 )
 
 // database is the replicator of a service, and the cgroup of the tools that it runs.
@@ -34,31 +44,57 @@ func (n *Node) newDatabase(run *service.Runner) (*database, error) {
 	if err != nil {
 		return nil, err
 	}
-	driver := postgres.New(postgres.Config{
-		Self: member.Ask(n.m, (*decide.Core).Self),
-		Spec: run.Spec,
-		Run: func(ctx context.Context, argv []string) ([]byte, int, error) {
-			program, err := supervise.HookProgram(run.Spec(), &cluster.HookSpec{Exec: argv, Process: run.Spec().Database().Name}, nil)
-			if err != nil {
-				return nil, 0, err
-			}
-			// The driver parses the output, which must not be translated.
-			program.Env = append(slices.DeleteFunc(program.Env, isLocale), "LC_ALL=C")
-			if program.Cgroup, err = tools.Sub("tool"); err != nil {
-				return nil, 0, err
-			}
-			defer program.Cgroup.Remove()
-			program.OutputMax = 256 << 10
-			result, err := launch.Run(ctx, program)
-			return result.Output, result.Code, err
-		},
-		Dial: agent.DialAs,
-	})
+	runTool := func(ctx context.Context, name string, argv, env []string) ([]byte, int, error) {
+		program, err := supervise.HookProgram(run.Spec(), &cluster.HookSpec{Exec: argv, Process: run.Spec().Database().Name}, env)
+		if err != nil {
+			return nil, 0, err
+		}
+		// The driver parses the output, which must not be translated.
+		program.Env = append(slices.DeleteFunc(program.Env, isLocale), "LC_ALL=C")
+		if program.Cgroup, err = tools.Sub(name); err != nil {
+			return nil, 0, err
+		}
+		defer program.Cgroup.Remove()
+		program.OutputMax = 256 << 10
+		result, err := launch.Run(ctx, program)
+		return result.Output, result.Code, err
+	}
+	self := member.Ask(n.m, (*decide.Core).Self)
+	var driver replicator.Driver = postgres.New(postgres.Config{Self: self, Spec: run.Spec, Dial: agent.DialAs,
+		Run: func(ctx context.Context, argv []string) ([]byte, int, error) { return runTool(ctx, "tool", argv, nil) }})
+	if run.Spec().Replication.Engine != cluster.EnginePostgres {
+		driver = script.New(script.Config{Self: self, Spec: run.Spec, Run: runTool, Hosts: n.hostsOf,
+			Holder: func() cluster.MemberNo { return n.holderOf(run.No) },
+			Ask: func(ctx context.Context, no cluster.MemberNo) (native.Peer, error) {
+				return n.askDriver(ctx, no, run.Name)
+			}})
+	}
 	db := &database{tools: tools, Replicator: replicator.New(replicator.Config{No: run.No, Node: n.dir.Identity.Name, Driver: driver, Runner: run, Log: n.log,
 		ReceiptFile: filepath.Join(n.dir.Path, "databases", run.Name+".json"), Step: n.m.Step, ReportSeq: data.NextReport, Hosts: n.hostsOf,
 		IsServed: func() bool { return n.isServed(run.No) }, Raise: n.raise, Clear: n.clear})}
 	run.UseReplicator(db.Replicator)
 	return db, nil
+}
+
+func (n *Node) holderOf(no cluster.ServiceNo) cluster.MemberNo {
+	return member.Ask(n.m, func(c *decide.Core) cluster.MemberNo {
+		f, _ := c.Facts(no)
+		return f.Holder.Member
+	})
+}
+
+// askDriver returns what another node's driver reports about a database.
+func (n *Node) askDriver(ctx context.Context, no cluster.MemberNo, service string) (native.Peer, error) {
+	m := member.Ask(n.m, func(c *decide.Core) (m state.Member) { return *cmp.Or(c.State().Member(no), &m) })
+	client := api.Forward(m.Name, func(ctx context.Context) (net.Conn, error) { return n.m.Dial(ctx, m.ID, link.API) })
+	defer client.Close()
+	view, err := api.OpSiteStatus.Get(ctx, client, api.SiteQuery{Local: true, Replica: service})
+	if err != nil {
+		return native.Peer{}, err
+	}
+	var replica loss.Replica
+	err = json.Unmarshal(view.Replica, &replica)
+	return replica.Peer, err
 }
 
 func isLocale(variable string) bool { return strings.HasPrefix(variable, "LC_ALL=") }
@@ -69,6 +105,35 @@ func (n *Node) catchUp(s *hosted) {
 		if f, ok := c.Facts(s.No); ok {
 			s.db.SetFacts(f)
 		}
+	})
+}
+
+// judgeForReaders records whether a service with a readers block can be served from this node, and reports whether that has changed.
+func (n *Node) judgeForReaders(s *hosted, verdict *native.ReadVerdict) bool {
+	var replica native.Freshness
+	readers := s.Spec().Readers
+	for _, o := range n.list() {
+		if o.Name == readers.Database && o.db != nil {
+			replica = o.db.Freshness()
+		}
+	}
+	if verdict.Update(rt.Now(), replica, readers.MaxLag, s.IsActive()); verdict.Why == "" {
+		return s.Needs.SetOutdated("")
+	}
+	return s.Needs.SetOutdated("the replica of " + readers.Database + " on " + n.dir.Identity.Name + " " + verdict.Why)
+}
+
+// watchForReaders gives a service with a readers block its first verdict, and keeps that current until ctx ends.
+func (n *Node) watchForReaders(ctx context.Context, s *hosted) {
+	verdict := new(native.ReadVerdict)
+	n.judgeForReaders(s, verdict)
+	n.run.Go(func() error {
+		rt.Every(ctx, 100*time.Millisecond, func() {
+			if n.judgeForReaders(s, verdict) {
+				s.TellHealth()
+			}
+		})
+		return nil
 	})
 }
 

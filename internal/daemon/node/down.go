@@ -60,6 +60,8 @@ func (n *Node) watchServices(ctx context.Context, st *api.Status) {
 		}
 		if why := s.Needs.ForTakeover(n.m.Now()); why != "" && !s.IsActive() {
 			look.raise(alarm.NotReady, sv.Name, self, why)
+		} else if why := s.Needs.Outdated(); why != "" {
+			look.raise(alarm.ReadersOutdated, sv.Name, self, why)
 		} else if why := s.WhyStandbyFailed(); why != "" {
 			remedy := fmt.Sprintf("check hanode service logs %s, and fix the cause on %s. hanode restarts the standby automatically while the service is active", sv.Name, self)
 			look.raise(alarm.NotReady.Do(remedy), sv.Name, self, "its hot standby has failed: "+why)

@@ -107,7 +107,7 @@ func (n *Node) apply(ctx context.Context, want []wanted) error {
 	defer n.forgetEnded()
 	for _, s := range n.restAll(ctx, slices.DeleteFunc(n.list(), func(s *hosted) bool { return keep[s.No] })) {
 		n.stopService(ctx, s)
-		if s.db != nil && slices.ContainsFunc(fresh, func(w wanted) bool { return w.no == s.No && !w.spec.HasData() }) {
+		if s.db != nil && slices.ContainsFunc(fresh, func(w wanted) bool { return w.no == s.No && w.spec.Replication == nil }) {
 			errs = errors.Join(errs, s.db.Detach())
 		}
 		if slices.ContainsFunc(fresh, func(w wanted) bool { return w.no == s.No && w.spec.HasData() }) {
@@ -270,6 +270,9 @@ func (n *Node) startService(w wanted) (err error) {
 		n.catchUp(s)
 	}
 	n.run.Go(func() error { n.keepNames(ctx, s); return nil })
+	if w.spec.Readers != nil {
+		n.watchForReaders(ctx, s)
+	}
 	n.run.Go(func() error {
 		defer close(s.over)
 		if err := s.Run(ctx); err != nil && n.ctx.Err() == nil {

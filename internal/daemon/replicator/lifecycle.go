@@ -131,7 +131,7 @@ func (r *Replicator) beginLeading(ctx context.Context, f *decide.Facts, tenure c
 // AwaitPrimary waits until the database accepts writes. start_timeout counts from the last progress of its recovery.
 func (r *Replicator) AwaitPrimary(ctx context.Context) error {
 	return r.await(ctx, func() (bool, error) {
-		l := r.leading
+		l, f := r.leading, r.currentFacts()
 		switch timeout := r.Runner.Spec().Database().StartTimeout; {
 		case l == nil || r.Runner.Tenure() != l.tenure:
 			return false, errDeposed
@@ -139,10 +139,12 @@ func (r *Replicator) AwaitPrimary(ctx context.Context) error {
 			return true, nil
 		case errors.Is(r.observeErr, native.ErrRefused) && !r.stored.Standby:
 			return true, nil // it serves others, and an alarm reports the refusal
+		case r.stored.Restarted && r.whyUnusable(&f) != nil:
+			return false, r.whyUnusable(&f)
 		case r.Runner.DatabaseStopped():
 			return false, errors.New("the database exited before it accepted writes")
 		case timeout > 0 && time.Since(l.progressAt) > timeout:
-			return false, errors.Join(fmt.Errorf("the database did not accept writes within start_timeout = %s", timeout), r.observeErr, l.err)
+			return false, errors.Join(fmt.Errorf("the database did not accept writes within start_timeout = %s", timeout), r.observeErr, l.err, l.promoteErr)
 		}
 		return false, nil
 	})
@@ -185,7 +187,7 @@ func (r *Replicator) Drain(ctx context.Context) (complete bool, err error) {
 // Detach lets the stopped database commit without standbys, because its replication block was removed. Run must have returned.
 func (r *Replicator) Detach() error {
 	if err := r.Driver.Prepare(true, native.Waits{}); err != nil {
-		return fmt.Errorf("service %s: cannot reset synchronous_standby_names, so commits may wait until you do: %w", r.service, err)
+		return fmt.Errorf("service %s: cannot reset the replication settings, so commits may wait until you do: %w", r.service, err)
 	}
 	return nil
 }

@@ -29,6 +29,7 @@ type leading struct {
 	replayed   native.Position
 	progressAt time.Time
 	err        error // of the last step
+	promoteErr error
 	serveErr   error
 }
 
@@ -43,11 +44,14 @@ func (r *Replicator) lead(ctx context.Context, f *decide.Facts) time.Duration {
 	}
 	serving := r.observeErr == nil && r.sample.Primary
 	if serving {
-		r.stored.Standby = false
+		r.stored.Standby, l.promoteErr = false, nil
 		l.Observe(rt.Now(), r.sample)
 	} else {
 		l.Unobserved(rt.Now())
 	}
+	r.mu.Lock()
+	r.counted = l.Counted()
+	r.mu.Unlock()
 	r.reportStandbys() // before anything that can take time, because a Degrade may be due
 	if w := l.Waits(); !errors.Is(r.observeErr, errStopped) && (!l.applied || w != l.waits || r.sample.Overridden) {
 		err := r.Driver.WaitFor(ctx, w)
@@ -82,8 +86,11 @@ func (r *Replicator) promote(ctx context.Context, f *decide.Facts) time.Duration
 	}
 	// A standby that does not answer still has the settings of Prepare, which are right only if there is nobody to wait for.
 	ready := l.applied || l.Waits().Members == 0
-	if r.stored.Standby && ready && !errors.Is(r.observeErr, errStopped) && time.Since(l.promotedAt) >= 500*time.Millisecond {
-		l.promotedAt, l.err = time.Now(), r.Driver.Promote(ctx, standbys(f))
+	if r.stored.Restarted && r.whyUnusable(f) != nil {
+		return primaryPoll // AwaitPrimary reports it
+	}
+	if (r.stored.Standby || r.sample.Idle) && ready && !errors.Is(r.observeErr, errStopped) && time.Since(l.promotedAt) >= 500*time.Millisecond {
+		l.promotedAt, l.promoteErr = time.Now(), r.Driver.Promote(ctx, standbys(f))
 	}
 	if time.Since(l.progressAt) > 2*time.Second {
 		return primaryPoll / 2

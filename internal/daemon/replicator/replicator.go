@@ -38,12 +38,21 @@ type Driver interface {
 	Follow(ctx context.Context, hosts []string, tenure cluster.Epoch) error
 	Release(context.Context) error
 
-	SaveDivergent(ctx context.Context, fork native.Position) error
 	Divergent() ([]native.Divergent, error)
-	PrepareRewind(ctx context.Context, hosts []string) error
-	Rewind(ctx context.Context, hosts []string) error
 	Clone(ctx context.Context, hosts []string) error
 	Install(keep bool) error
+}
+
+// Rewinder is a Driver that can report native.Diverged.
+type Rewinder interface {
+	SaveDivergent(ctx context.Context, fork native.Position) error
+	PrepareRewind(ctx context.Context, hosts []string) error
+	Rewind(ctx context.Context, hosts []string) error
+}
+
+// Informant is a Driver that answers the drivers of other nodes. Peer may be called at any time.
+type Informant interface {
+	Peer(context.Context) native.Peer
 }
 
 // Runner is the part of service.Runner that the replicator uses.
@@ -105,6 +114,8 @@ type Replicator struct {
 	repair    string             // api.DatabaseCloning or api.DatabaseRewinding while the loop does that
 	status    api.Replication
 	replica   loss.Replica
+	freshness native.Freshness
+	counted   cluster.MemberSet
 }
 
 // New reads the receipt, and starts nothing.
@@ -203,7 +214,7 @@ func (r *Replicator) observe(ctx context.Context) {
 	}
 	r.inspectedAt = time.Time{}
 	if r.sample, r.observeErr = r.Driver.Observe(ctx); r.observeErr == nil {
-		r.answeredAt = time.Now()
+		r.answeredAt, r.stored.Restarted = time.Now(), r.sample.Idle && r.stored.Standby
 		r.receipt.note(func(x *native.Receipt) { x.Position = max(x.Position, r.sample.Stored) })
 	}
 }

@@ -2,6 +2,7 @@ package replicator
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/replication/loss"
 	"github.com/hanode/hanode/replication/native"
 )
@@ -67,6 +69,18 @@ func (r *Replicator) report(f *decide.Facts) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.status, r.replica = status, replica
+	if usable && r.observeErr == nil {
+		r.freshness = r.freshness.After(rt.Now(), r.sample, f.InSync.Has(f.Self.Member))
+	} else {
+		r.freshness.Answers = false
+	}
+}
+
+// Freshness returns how current the data is that queries see on this node.
+func (r *Replicator) Freshness() native.Freshness {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.freshness
 }
 
 // ownReplica is open only if a Grant would succeed: as a standby that answers, or as the intact data of the last primary.
@@ -97,6 +111,8 @@ func (r *Replicator) ownReplica(f *decide.Facts) (own api.DatabaseReplica, state
 	case r.leading != nil:
 		if r.observeErr == nil && r.sample.Primary {
 			own.State = api.DatabasePrimary
+		} else if err := cmp.Or(r.observeErr, r.leading.err, r.leading.promoteErr); err != nil && !errors.Is(err, errStopped) {
+			own.Why = err.Error()
 		}
 	case !r.asStandby:
 	case r.sample.Paused:
@@ -138,6 +154,9 @@ func (r *Replicator) describe(f *decide.Facts, own api.DatabaseReplica) api.Repl
 		case p.Known:
 			row.Position = r.Driver.Format(p.Position)
 			row.Lag = &api.DatabaseLag{Bytes: p.LagBytes, Ms: api.Ms(p.Lag), ReplayBytes: max(int64(p.Position-p.Applied), 0)}
+			if !spec.CountsBytes() {
+				row.Lag.Bytes, row.Lag.ReplayBytes = -1, -1
+			}
 		default:
 			continue
 		}
@@ -154,6 +173,8 @@ func (r *Replicator) raiseAlarms(f *decide.Facts, status *api.Replication) {
 		problem = r.leading.err.Error()
 	case r.leading != nil && errors.Is(r.observeErr, native.ErrRefused):
 		problem = r.observeErr.Error()
+	case r.leading != nil && r.observeErr != nil && own.State == api.DatabaseStarting:
+		problem = "" // a recovery may take long, and the service's checks judge a hang
 	case errors.Is(r.rejoinErr, native.ErrNoPrimary) && !r.IsServed():
 		problem = "" // the service is down, which has its own alarm
 	}
@@ -206,9 +227,15 @@ func (r *Replicator) Status() *api.Replication {
 	return &status
 }
 
-// Replica returns this node's replica for the loss rule.
-func (r *Replicator) Replica() loss.Replica {
+// Replica returns this node's replica for the loss rule, and for the drivers of other nodes.
+func (r *Replicator) Replica(ctx context.Context) loss.Replica {
+	var peer native.Peer
+	if driver, ok := r.Driver.(Informant); ok {
+		peer = driver.Peer(ctx)
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.replica
+	replica := r.replica
+	replica.Peer, replica.Peer.Counted = peer, r.counted
+	return replica
 }

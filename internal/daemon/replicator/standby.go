@@ -126,8 +126,9 @@ func (r *Replicator) rejoin(ctx context.Context, f *decide.Facts) error {
 
 // rewind saves the divergent writes, and undoes them once the database has replayed them.
 func (r *Replicator) rewind(ctx context.Context, f *decide.Facts, hosts []string, c native.Comparison) error {
+	driver := r.Driver.(Rewinder)
 	if r.saved != c.Fork {
-		if err := r.Driver.SaveDivergent(ctx, c.Fork); err != nil {
+		if err := driver.SaveDivergent(ctx, c.Fork); err != nil {
 			return err
 		}
 		r.saved, r.listedAt = c.Fork, time.Time{}
@@ -137,7 +138,7 @@ func (r *Replicator) rewind(ctx context.Context, f *decide.Facts, hosts []string
 		return nil
 	}
 	return r.repairing(ctx, f, api.DatabaseRewinding, func() error {
-		if err := r.Driver.PrepareRewind(ctx, hosts); err != nil {
+		if err := driver.PrepareRewind(ctx, hosts); err != nil {
 			return fmt.Errorf("cannot prepare the primary for a rewind: %w", err)
 		}
 		_ = r.Driver.Checkpoint(ctx) // it only makes the rewind more likely to succeed
@@ -147,7 +148,7 @@ func (r *Replicator) rewind(ctx context.Context, f *decide.Facts, hosts []string
 		if err := r.receipt.store(func(x *native.Receipt) { x.Rewinding = r.stored.Directory }); err != nil {
 			return err
 		}
-		if err := r.Driver.Rewind(ctx, hosts); err != nil {
+		if err := driver.Rewind(ctx, hosts); err != nil {
 			r.Log.Warn("cannot rewind the database, so it will be cloned", "err", err)
 			return nil
 		}
@@ -223,6 +224,8 @@ func (r *Replicator) whyUnusable(f *decide.Facts) error {
 		return fmt.Errorf("%s is a standby, and another node may have newer data. Stop and remove the service, and apply it again with the primary's node first in nodes%s", dir, force)
 	case native.Altered:
 		return fmt.Errorf("the standby in %s was promoted outside hanode%s", dir, force)
+	case native.Restarted:
+		return fmt.Errorf("the standby in %s has stopped following the primary, and may have lost what it had received%s", dir, force)
 	case native.Replaced:
 		return fmt.Errorf("%s contains a different database than before%s", dir, force)
 	}

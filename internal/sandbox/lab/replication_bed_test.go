@@ -45,12 +45,24 @@ func newDBBed(t *testing.T, dir string, nodes ...string) *dbBed {
 	if len(found) == 0 {
 		t.Skip("needs Debian's package postgresql")
 	}
+	b := newEmptyDBBed(t, dir, nodes...)
+	b.bin = filepath.Dir(found[len(found)-1])
+	for _, node := range nodes {
+		b.on(node, "install -d -o postgres /plain/pg")
+	}
+	b.initDB(nodes[0])
+	return b
+}
+
+// newEmptyDBBed has a password file, but no database.
+func newEmptyDBBed(t *testing.T, dir string, nodes ...string) *dbBed {
+	t.Helper()
 	alongside(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	t.Cleanup(cancel)
 	s := parsed(t, fmt.Sprintf("service \"s\" {\n nodes = [\"%s\"]\n vip \"%s/24\" {}\n}\n", strings.Join(nodes, `", "`), jobVIP))
 	trial := &tryout{Trial: Trial{Self: []string{filepath.Join(programs(t), "hanode"), "demo"}, Out: io.Discard}, spec: s, nets: networksOf(s), dir: dir}
-	b := &dbBed{&jobBed{T: t, ctx: ctx, tryout: trial}, filepath.Dir(found[len(found)-1]), nodes}
+	b := &dbBed{&jobBed{T: t, ctx: ctx, tryout: trial}, "", nodes}
 	must(t, b.cast())
 	t.Cleanup(func() {
 		if b.product == nil {
@@ -66,10 +78,6 @@ func newDBBed(t *testing.T, dir string, nodes ...string) *dbBed {
 	must(t, b.open(ctx))
 	b.shared = filepath.Join(b.bed.world.Dir(), "shared")
 	must(t, errors.Join(os.Mkdir(b.shared, 0o755), os.WriteFile(filepath.Join(b.shared, "password"), []byte(dbPassword+"\r\n"), 0o600)))
-	for _, node := range nodes {
-		b.on(node, "install -d -o postgres /plain/pg")
-	}
-	b.initDB(nodes[0])
 	return b
 }
 
@@ -238,7 +246,13 @@ func (b *dbBed) connect(ctx context.Context, options string, dial time.Duration)
 	if err != nil {
 		return nil, err
 	}
-	cfg.DialFunc = func(ctx context.Context, network, address string) (c net.Conn, err error) {
+	cfg.DialFunc = b.dialer(dial)
+	return pgconn.ConnectConfig(ctx, cfg)
+}
+
+// dialer connects from the client's network namespace.
+func (b *dbBed) dialer(timeout time.Duration) func(ctx context.Context, network, address string) (net.Conn, error) {
+	return func(ctx context.Context, network, address string) (c net.Conn, err error) {
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
@@ -249,13 +263,12 @@ func (b *dbBed) connect(ctx context.Context, options string, dial time.Duration)
 			}
 			defer ns.Close()
 			if err = netns.Set(ns); err == nil {
-				c, err = (&net.Dialer{Timeout: dial}).DialContext(ctx, network, address)
+				c, err = (&net.Dialer{Timeout: timeout}).DialContext(ctx, network, address)
 			}
 		}()
 		<-done
 		return c, err
 	}
-	return pgconn.ConnectConfig(ctx, cfg)
 }
 
 // sql runs statements at an address, and returns the first column of the last result.
@@ -299,6 +312,8 @@ type writers struct {
 	next atomic.Int64
 	mu   sync.Mutex
 	acks []ack
+
+	stored func(address string) []string // the IDs in a database other than PostgreSQL
 }
 
 // startWriters starts one client for each address. A client gives up on a commit after patience, and pauses between two commits.
@@ -387,7 +402,10 @@ func (w *writers) missing(address string) (lost []ack) {
 	w.b.Helper()
 	w.stop()
 	stored := map[string]bool{}
-	for _, id := range w.b.mustSQL(address, "select id from acks") {
+	if w.stored == nil {
+		w.stored = func(address string) []string { return w.b.mustSQL(address, "select id from acks") }
+	}
+	for _, id := range w.stored(address) {
 		stored[id] = true
 	}
 	return slices.DeleteFunc(slices.Clone(w.acks), func(a ack) bool { return stored[strconv.FormatInt(a.id, 10)] })
@@ -399,6 +417,12 @@ func (w *writers) judge() {
 	if lost := w.missing(jobVIP); len(lost) > 0 || len(w.acks) == 0 {
 		w.b.Fatalf("%d of %d acknowledged commits are missing: %+v", len(lost), len(w.acks), lost[:min(len(lost), 3)])
 	}
+	w.judgePrimaries()
+	w.b.Logf("%d acknowledged commits, none missing", len(w.acks))
+}
+
+func (w *writers) judgePrimaries() {
+	w.b.Helper()
 	type term struct{ firstBegan, firstEnded, lastBegan time.Time }
 	terms := map[string]term{}
 	for _, a := range w.acks {
@@ -417,5 +441,5 @@ func (w *writers) judge() {
 			w.b.Errorf("two primaries accepted commits between %v and %v", order[i].firstEnded, order[i-1].lastBegan)
 		}
 	}
-	w.b.Logf("%d acknowledged commits from %d primaries, none missing", len(w.acks), len(order))
+	w.b.Logf("%d primaries have accepted commits", len(order))
 }

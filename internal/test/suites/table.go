@@ -102,7 +102,7 @@ var table = []entry{
 	{suite, "detection", "2 min", "Detection times of hung programs, disks and links", "nginx, postgresql, " + ext4, []step{
 		{env: "HANODE_DETECTION=${RUNS:-3}", packages: lab, run: "^Test(DetectionOf|LeavingUltrafast)",
 			timeout: "30m", flags: serial}}},
-	{suite, "replication", "15 min", "PostgreSQL's own replication under scripted and random faults", "postgresql, " + ext4, []step{
+	{suite, "replication", "15 min", "Databases that replicate themselves, under scripted and random faults", "postgresql, mariadb-server, redis-server, " + ext4, []step{
 		{env: untimed + "HANODE_REPLICATION=1 HANODE_REPLICATION_FAULTS=${FAULTS:-500} HANODE_SEED=${SEED:-1}", packages: lab,
 			run: "^TestReplication", timeout: "2h", flags: "-parallel 2"}}},
 	{suite, "fence", "2 min", "Fence agents that fail, hang or lie, and a shared disk", ext4, []step{

@@ -361,6 +361,32 @@ service "spool" {
   }
 }
 
+service "ledger-read" {
+  nodes = ["a", "b"]
+
+  readers {
+    database = "ledger"
+    max_lag  = "30s"
+  }
+}
+
+service "index" {
+  nodes = ["a", "b"]
+
+  replication {
+    engine         = "script"
+    script         = "/usr/local/lib/index/replication"
+    data_directory = "/srv/index/data"
+    password_file  = "/etc/index.password"
+  }
+
+  process "index" {
+    start   = ["/usr/local/bin/index"]
+    user    = "postgres"
+    standby = "hot"
+  }
+}
+
 service "ledger" {
   nodes = ["a", "b"]
 
