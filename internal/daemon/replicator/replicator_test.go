@@ -1,0 +1,87 @@
+package replicator
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/alarm"
+)
+
+func TestARestartedStandbyJoinsOnlyAfterItWasDropped(t *testing.T) {
+	for _, mode := range []string{cluster.ReplicationSync, cluster.ReplicationAsync} {
+		withRig(t, mode, func(r *rig) {
+			var gen cluster.Generation
+			r.do(func() { gen = r.facts.Gen; r.b.restart() })
+			r.await("b has left and joined", func() bool { return r.facts.Gen == gen+2 && r.inSync() && r.b.state == "streaming" })
+		})
+	}
+}
+
+func TestARestartedStandbyIsNotPromoted(t *testing.T) {
+	withRig(t, cluster.ReplicationSync, func(r *rig) {
+		r.do(func() { r.noLog = true; r.b.restart() })
+		r.await("b reports that it cannot take over", func() bool { return r.b.ownState == cluster.ReplicaFailed })
+	})
+	withRig(t, cluster.ReplicationSync, func(r *rig) {
+		r.do(r.b.restart) // after its last report
+		err := r.grant(r.b)
+		if time.Sleep(5 * time.Second); err == nil || !strings.Contains(err.Error(), "hanode force") || r.holds(func() bool { return r.b.promotions > 0 }) {
+			r.Errorf("b was promoted, or the error names no remedy: %v", err)
+		}
+	})
+}
+
+func TestAPrimaryThatCrashesWaitsAgainFromItsFirstCommit(t *testing.T) {
+	withRig(t, cluster.ReplicationSync, func(r *rig) {
+		var gen cluster.Generation
+		r.do(func() { gen = r.facts.Gen; r.a.restart() })
+		r.await("b has left and joined", func() bool { return r.facts.Gen == gen+2 && r.inSync() })
+		if r.holds(func() bool { return r.a.promotions != 2 || r.a.promotedUnguarded }) {
+			r.Error("a was not promoted once more, with its waits")
+		}
+	})
+}
+
+func TestAStandbyDoesNotJoinWhileItIsBehind(t *testing.T) {
+	withRig(t, cluster.ReplicationSync, func(r *rig) {
+		r.do(func() { r.frozen, r.a.position = true, 5 })
+		time.Sleep(2 * time.Second)
+		r.do(func() { r.commit(cluster.SetOf(1)) }) // as the core does for a standby that keeps a commit waiting
+		r.await("a reports b", func() bool { return r.a.alarms[alarm.DatabaseBehind.Code] && !r.a.waits })
+		r.do(func() { r.frozen = false })
+		r.await("b is in sync", r.inSync)
+	})
+}
+
+func TestADrainEndsOnlyWhenTheStandbyHasEverything(t *testing.T) {
+	withRig(t, cluster.ReplicationAsync, func(r *rig) {
+		r.do(func() { r.frozen, r.a.position = true, 5 })
+		time.AfterFunc(time.Second, func() { r.do(func() { r.frozen = false }) })
+		complete, err := r.a.Drain(r.Context())
+		if r.must(err); !complete || r.holds(func() bool { return r.b.position != 5 || !r.a.waits }) {
+			r.Error("the move could lose a commit")
+		}
+	})
+}
+
+func TestAFormerPrimaryThatCannotFollowIsSavedAndCloned(t *testing.T) {
+	withRig(t, cluster.ReplicationSync, func(r *rig) {
+		r.do(func() { r.a.diverged = true })
+		r.must(r.grant(r.b))
+		r.a.start()
+		r.await("a is in sync, and reports its saved data", func() bool { return r.inSync() && r.a.alarms[alarm.Divergent.Code] })
+		_, err := os.Stat(r.a.Status().Divergent[0].Path + "/table")
+		r.must(err)
+	})
+}
+
+func TestAStandbyThatWasPromotedByHandIsStoppedAndSaved(t *testing.T) {
+	withRig(t, cluster.ReplicationSync, func(r *rig) {
+		r.do(func() { r.b.state = "primary" })
+		r.await("b is stopped", func() bool { return r.b.state == "" })
+		r.await("b is in sync again, and reports its saved data", func() bool { return r.inSync() && r.b.alarms[alarm.Divergent.Code] })
+	})
+}
