@@ -9,7 +9,7 @@
 # [other nodes] Remove the local data, which will be copied from the first node:
 #     rm -rf /var/lib/redis
 # [first node] Redis will load only an append-only file. Create one from the snapshot, unless there is one:
-#     cd /var/lib/redis; [ -e appendonlydir ] || { touch dump.rdb; install -o redis -m 640 dump.rdb appendonly.aof; }
+#     (cd /var/lib/redis; [ -e appendonlydir ] || { [ ! -e dump.rdb ] || cp -np dump.rdb appendonly.aof; touch appendonly.aof; chown redis: appendonly.aof; })
 
 service "redis" {
   nodes = ["a", "b"]
