@@ -102,7 +102,8 @@ func pack(id, summary, remedy string, kind Kind, f func(*appProcess) Result, kin
 
 func dataOnVolume(a *appProcess) Result {
 	local := slices.DeleteFunc(slices.Clone(need(a.Subject, a.DataDirs)), func(dir string) bool {
-		return slices.ContainsFunc(a.Spec.Services, func(sv cluster.ServiceSpec) bool { return InVolume(&sv, dir) }) || a.Kind == Postgres && a.Service.Replication != nil
+		return slices.ContainsFunc(a.Spec.Services, func(sv cluster.ServiceSpec) bool { return InVolume(&sv, dir) }) ||
+			a.Service.Replication != nil && (a.Kind == Postgres || Within(a.Service.Replication.DataDirectory, dir))
 	})
 	// A service without volumes may use shared storage, or the application's own replication.
 	return failIf(len(local) > 0, "%s keeps data in %s, which is not replicated", a.Kind, list(local)).onlyWarnIf(!hasVolumes(a.Subject) || a.Kind == Samba || a.Kind == BIND)
