@@ -83,7 +83,9 @@ func TestEveryExampleServesAndSurvivesADeadNode(t *testing.T) {
 		if wanted[0] == "all" || slices.Contains(wanted, s.name) {
 			o.Run(s.name, func(t *testing.T) {
 				at := *o
-				at.T = t
+				if at.T = t; strings.HasSuffix(s.name, "-replication") { // another example uses the same directory
+					at = *quickOffice(t, 10*time.Minute)
+				}
 				at.serves(s)
 			})
 		}
@@ -114,7 +116,15 @@ func packagesOf(t *testing.T, name string) {
 		options = append(options, "-o", "Dir::Etc::sourcelist="+own+"/sources.list", "-o", "Dir::Etc::sourceparts=-", "-o", "Dir::State::lists="+t.TempDir(), "-o", "Dir::Cache="+own)
 		apt("update")
 	}
-	apt("install", "-y", "--reinstall", "--no-install-recommends", "--download-only", name)
+	apt(append([]string{"install", "-y", "--reinstall", "--no-install-recommends", "--download-only"}, withUserPackage(name)...)...)
+}
+
+// withUserPackage adds the package that creates the program's user. It must be installed again even if this machine has it.
+func withUserPackage(name string) []string {
+	if name == "redis-server" {
+		return []string{name, "redis-tools"}
+	}
+	return []string{name}
 }
 
 // setsUp installs the package of an example on both nodes, and types the steps that precede its spec.
@@ -123,7 +133,9 @@ func (o *office) setsUp(x *examples.Example, pkg string) {
 	if o.brings(pkg, nodeA, nodeB) {
 		// The machines see a copy of this one's list of packages, and an upgrade sets nothing up.
 		for _, host := range []string{nodeA, nodeB} {
-			o.must(host, "sed -i '/^Package: "+pkg+"$/,/^$/d' /var/lib/dpkg/status")
+			for _, name := range withUserPackage(pkg) {
+				o.must(host, "sed -i '/^Package: "+name+"$/,/^$/d' /var/lib/dpkg/status")
+			}
 			o.must(host, "rm -f /etc/bind/rndc.key") // it belongs to a user that they do not have
 		}
 	}

@@ -267,7 +267,9 @@ func TestReplicationOfMariaDBPromotesNoRestartedStandby(t *testing.T) {
 	b.kill("a")
 	r.signal(b, "b", "KILL") // its next start discards the relay log
 	before := len(w.all())
-	b.awaitAlarm("replication-failed", "may have lost what it had received")
+	b.awaitDB("b reports its restart", func(v *api.Service) bool {
+		return strings.Contains(v.Replication.Replica("b").Why, "may have lost what it had received")
+	})
 	if must(t, sleep(b.ctx, 4*time.Second)); len(w.all()) > before+len(b.everywhere()) {
 		t.Fatal("b has taken over with outdated data")
 	}

@@ -349,3 +349,44 @@ func TestReplicationIsRemovedStepByStep(t *testing.T) {
 	w.awaitCommits()
 	w.judge()
 }
+
+func TestReplicationMovesWithItsGroup(t *testing.T) {
+	longReplicationTest(t)
+	b := newDBBed(t, "", "a", "b")
+	b.applySpec(b.serviceSpec("wan", "", `group = "shop"`) + `service "app" {
+  nodes    = ["a", "b"]
+  group    = "shop"
+  after    = ["db"]
+  requires = ["db"]
+  process "app" {
+    start = ["/bin/sh", "-c", "psql -h /tmp -U postgres -c 'insert into acks select min(id) - 1 from (select id from acks union select 0) x' && exec sleep infinity"]
+    user  = "postgres"
+  }
+}
+`)
+	b.awaitInSync()
+	w := b.startWriters(3*time.Second, 10*time.Millisecond, b.everywhere()...)
+	// The application writes once at each start, which fails unless its node already has the primary.
+	bothOn := func(node, starts string) {
+		t.Helper()
+		b.awaitDB("both services are on "+node, func(v *api.Service) bool {
+			got, _ := b.sql(jobVIP, time.Second, "select count(*) from acks where id < 0")
+			return v.Active == node && b.clusterStatus().Service("app").Active == node && slices.Equal(got, []string{starts})
+		})
+		w.awaitCommits()
+	}
+	bothOn("a", "1")
+	b.hanodeOK("member", "drain", "a", "--yes")
+	bothOn("b", "2")
+	b.hanodeOK("member", "undrain", "a")
+	b.awaitInSync()
+	if out := b.hanodeOK("simulate", "b dies", "--runs", "5"); strings.Count(out, "5 of 5 runs: fails over to a") != 2 {
+		t.Errorf("the simulation has another result:\n%s", out)
+	}
+	b.kill("b")
+	bothOn("a", "3")
+	if log := b.bed.world.Host(b.host("a")).Tail("daemon", 1<<24); strings.Contains(log, "read-only transaction\" service=app") {
+		t.Error("the application was started before the promotion")
+	}
+	w.judge()
+}

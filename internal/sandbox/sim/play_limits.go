@@ -19,6 +19,16 @@ var specLimits = []struct {
 	{func(s *cluster.ServiceSpec) bool {
 		return slices.ContainsFunc(s.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "async" })
 	}, "The replication lag of %s. An asynchronous volume misses no writes here."},
+	{func(s *cluster.ServiceSpec) bool { return s.Replication != nil },
+		"The database of %s. Its standbys have no lag here, and its promotion takes no time."},
+	{func(s *cluster.ServiceSpec) bool { return s.Replication.Strict() },
+		"The mode strict of %s. While it has no standby in sync, it is shown as running, but its commits wait."},
+	{func(s *cluster.ServiceSpec) bool {
+		return s.Replication != nil && s.Replication.Engine != cluster.EnginePostgres
+	},
+		"The restart of a standby of %s. Until it has caught up with a primary again, only hanode force promotes it."},
+	{func(s *cluster.ServiceSpec) bool { return s.Readers != nil },
+		"Whether the database of %s is current on a node."},
 	{func(s *cluster.ServiceSpec) bool { return len(s.Memories) > 0 },
 		"The memory checkpoints of %s. Regions are simulated as synchronous volumes."},
 	{func(s *cluster.ServiceSpec) bool { return len(s.Hooks) > 0 },
