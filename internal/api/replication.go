@@ -37,6 +37,8 @@ type DatabaseLag struct {
 	Bytes       int64  `json:"bytes"` // not yet stored by the standby; -1: the positions are not bytes
 	Ms          Millis `json:"ms"`
 	ReplayBytes int64  `json:"replay_bytes"` // stored, but not yet visible to queries; -1: as for Bytes
+
+	ReplayEntries int64 `json:"replay_entries,omitempty"` // replaces ReplayBytes if that is -1
 }
 
 // CloneState is the progress of a clone.

@@ -31,7 +31,7 @@ type Sample struct {
 	Standbys   []Standby // those that are connected to the primary for the current tenure
 
 	Restarted bool              // the primary was idle, so earlier positions mean nothing (N9)
-	Lost      cluster.MemberSet // the standbys that report Peer.Restarted
+	Lost      cluster.MemberSet // the standbys that report Peer.Restarted, or whose acknowledgments do not arrive
 }
 
 // Peer is what a node tells the others about a database that does not know them itself (N9).

@@ -14,6 +14,7 @@ const (
 	joinPause    = 2 * time.Second        // after a standby has failed to join
 	askAgain     = 500 * time.Millisecond // between two requests for the same InSync
 	degradeGrace = 300 * time.Millisecond // in mode async, commits start to wait if a Degrade takes longer
+	unguardedFor = time.Second            // part of cluster.ReplicationSpec.MaxLoss
 	maxSamples   = 6000                   // at ten per second, twice the largest max_lag
 )
 
@@ -26,12 +27,13 @@ type Primary struct {
 	facts  cluster.Facts
 	now    cluster.Instant
 
-	alone     bool // the flag is on disk
-	observed  bool
-	draining  bool
-	drainMark Position
-	samples   []sample // at each new position, oldest first
-	standbys  [cluster.MaxMembers + 1]standby
+	alone      bool // the flag is on disk
+	observed   bool
+	observedAt cluster.Instant
+	draining   bool
+	drainMark  Position
+	samples    []sample // at each new position, oldest first
+	standbys   [cluster.MaxMembers + 1]standby
 }
 
 type sample struct {
@@ -122,14 +124,21 @@ func (p *Primary) distrust(standbys cluster.MemberSet, why string) {
 // If it is still serving, their lag is unknown, so commits wait for them in every mode.
 func (p *Primary) Unobserved(now cluster.Instant) { p.now, p.observed = now, false }
 
+// Unguarded records that the database serves its clients, while its standbys can be neither observed nor waited for (N9).
+func (p *Primary) Unguarded() {
+	if p.now.Sub(p.observedAt) >= unguardedFor {
+		p.distrust(p.Counted(), "may be missing commits, because the primary refuses hanode's connection")
+	}
+}
+
 // Observe takes a sample of the primary.
 func (p *Primary) Observe(now cluster.Instant, s Sample) {
-	p.now, p.observed = now, true
+	p.now, p.observed, p.observedAt = now, true, now
 	if s.Restarted {
 		p.samples, p.drainMark = nil, 0
 		p.distrust(p.Counted(), "must catch up again, because the primary has restarted")
 	}
-	p.distrust(s.Lost, "has stopped following the primary, and may have lost what it had received")
+	p.distrust(s.Lost, "has restarted, or has stopped acknowledging commits")
 	if n := len(p.samples); n == 0 || p.samples[n-1].position < s.Position {
 		p.samples = append(p.samples[max(n-maxSamples+1, 0):], sample{now, s.Position})
 	}
@@ -139,6 +148,9 @@ func (p *Primary) Observe(now cluster.Instant, s Sample) {
 	}
 	for i := range p.standbys {
 		n, b := cluster.MemberNo(i), &p.standbys[i]
+		if s.Lost.Has(n) { // waiting commits must return before it joins again
+			b.restUntil = now.Add(joinPause)
+		}
 		at := slices.IndexFunc(s.Standbys, func(x Standby) bool { return x.Member == n })
 		if b.connected = at >= 0 && !s.Standbys[at].Cloning; at >= 0 {
 			stored := b.Position

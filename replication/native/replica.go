@@ -83,6 +83,9 @@ func (r *Replica) Resumes() bool {
 	return !r.Stored.Standby && (holder == r.Self || r.Facts.InSync == cluster.SetOf(r.Self))
 }
 
+// PrecedesForce reports whether another node was promoted by force since the replica last followed a primary (N7).
+func (r *Replica) PrecedesForce() bool { return r.Facts.Forced > r.Receipt.Tenure }
+
 // Action is the next step toward following a primary.
 type Action uint8
 
@@ -121,7 +124,7 @@ func (r *Replica) repair(condition Condition, c Comparison) Action {
 	}
 	switch {
 	// A forced promotion can reuse the number of a timeline, so the histories cannot be compared.
-	case r.Facts.Forced > r.Receipt.Tenure, condition == Altered, c.Relation == Unrelated && same:
+	case r.PrecedesForce(), condition == Altered, c.Relation == Unrelated && same:
 		return SetAside
 	case !same:
 		return Hold

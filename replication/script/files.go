@@ -191,8 +191,8 @@ func (d *Driver) Clone(ctx context.Context, hosts []string) error {
 		if err := onDir(parent, work, func(dir *os.File) error { return dir.Chmod(0o711) }); err != nil { // despite the daemon's umask
 			return err
 		}
-		d.attempts++
-		if _, err := d.run(ctx, "clone", hosts[(d.attempts-1)%len(hosts)], d.workDir()+"/clone"); err != nil {
+		if _, err := d.run(ctx, "clone", hosts[d.attempts%len(hosts)], d.workDir()+"/clone"); err != nil {
+			d.attempts++
 			return errors.Join(err, parent.RemoveAll(clone))
 		}
 		if err := onDir(parent, clone, func(dir *os.File) error { return unix.Syncfs(int(dir.Fd())) }); err != nil {

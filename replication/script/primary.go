@@ -14,12 +14,18 @@ import (
 // answerValid limits both the wait for a standby's answer and its use.
 const answerValid = 1500 * time.Millisecond
 
+// stalled is how long commits may wait without any of them returning.
+const stalled = 2 * time.Second
+
 // serving is the state of a primary.
 type serving struct {
 	waits     native.Waits
 	waitsAt   time.Time
-	sawIdle   bool // the last sample that the caller has judged was idle
-	restarted bool // it was promoted from the state idle, and no sample has said so yet
+	pending   string // see status
+	pendingAt time.Time
+	position  native.Position // of the last sample
+	sawIdle   bool            // the last sample that the caller has judged was idle
+	restarted bool            // it was promoted from the state idle, and no sample has said so yet
 	standbys  cluster.MemberSet
 
 	asking  sync.Mutex
@@ -36,8 +42,17 @@ type answer struct {
 
 // observePrimary adds the standbys to a sample, and asks them again.
 func (d *Driver) observePrimary(ctx context.Context, s status, out *native.Sample) {
-	out.Restarted, d.restarted = d.restarted, false
-	out.Overridden = s.waits != "" && (s.waits == "yes") != (d.waits.Members != 0 || d.waits.Blocked)
+	if s.position < d.position { // its log was reset
+		d.restarted = true
+		d.update(func() { d.own.Run = rand.Text() })
+	}
+	out.Restarted, d.restarted, d.position = d.restarted, false, s.position
+	out.Overridden = s.waits != "" && s.waits != d.wantsWaits()
+	if s.pending == "" || s.pending != d.pending || d.pendingAt.Before(d.waitsAt) {
+		d.pending, d.pendingAt = s.pending, time.Now()
+	} else if time.Since(d.pendingAt) >= stalled { // the positions do not show an acknowledgment that was lost
+		out.Lost = d.waits.Members
+	}
 	d.asking.Lock()
 	defer d.asking.Unlock()
 	for _, n := range d.standbys.List() {
@@ -54,6 +69,13 @@ func (d *Driver) observePrimary(ctx context.Context, s status, out *native.Sampl
 			go d.ask(ctx, n)
 		}
 	}
+}
+
+func (d *Driver) wantsWaits() string {
+	if d.waits.Members != 0 || d.waits.Blocked {
+		return "yes"
+	}
+	return "no"
 }
 
 func (d *Driver) ask(ctx context.Context, n cluster.MemberNo) {
@@ -82,7 +104,8 @@ func (d *Driver) Promote(ctx context.Context, _ cluster.MemberSet) error {
 	if err := d.WaitFor(ctx, d.waits); err != nil {
 		return err
 	}
-	return d.act(ctx, actionTimeout, "promote")
+	d.position = 0
+	return d.act(ctx, actionTimeout, "promote", s.state, d.wantsWaits())
 }
 
 // Serve records that the data is a primary's, and announces the tenure to the standbys.

@@ -6,10 +6,13 @@ cli() { redis-cli -e -p "$HANODE_PORT" "$@"; }
 
 case $1 in
 status)
-	text=$(cli info replication persistence 2>&1) || { echo "$text"; exit 1; }
+	text=$(cli info replication persistence 2>&1) || true
 	declare -A info
 	while IFS=: read -r key value; do [[ -z $value ]] || info[$key]=$value; done <<<"${text//$'\r'/}"
-	[[ -v info[role] ]] || { echo "$text"; exit 1; }
+	if [[ ! -v info[role] ]]; then
+		echo "$text"
+		[[ $text == *'Could not connect'* ]] && exit 1 || exit 3
+	fi
 	[[ ${info[loading]} == 0 ]] || { echo "Redis is loading its data"; exit 1; }
 	state=connecting position=${info[slave_repl_offset]:-} why=
 	if [[ ${info[role]} == master ]]; then
@@ -23,7 +26,7 @@ status)
 			((BASH_REMATCH[1] <= info[aof_current_rewrite_time_sec] + 2)); then
 			state=connecting
 		fi
-	elif [[ ${info[master_sync_in_progress]} == 0 ]]; then
+	elif [[ ${info[master_sync_in_progress]} == 0 && $(cli role) != *handshake* ]]; then
 		why="Redis is not connected to ${info[master_host]}. Check bind, the firewall and that requirepass is the same on all nodes"
 	fi
 	printf 'state=%s position=%s\n%s\n' "$state" "$position" "$why"

@@ -82,6 +82,7 @@ type status struct {
 	state             string
 	position, applied native.Position // 1 more than reported, because 0 means unknown
 	waits             string          // yes, no; "": not reported
+	pending           string          // not empty while commits are waiting; it changes when one returns
 	why               string
 }
 
@@ -98,7 +99,7 @@ func parseStatus(output string) (s status, err error) {
 	}
 	position, err := strconv.ParseUint(values["position"], 10, 62)
 	applied, err2 := strconv.ParseUint(cmp.Or(values["applied"], values["position"]), 10, 62)
-	s = status{values["state"], native.Position(max(position, applied) + 1), native.Position(applied + 1), values["waits"], lastLines(why)}
+	s = status{values["state"], native.Position(max(position, applied) + 1), native.Position(applied + 1), values["waits"], values["pending"], lastLines(why)}
 	switch s.state {
 	case stateIdle, statePrimary, stateStreaming, stateConnecting, stateBroken:
 		if err == nil && err2 == nil && (s.waits == "" || s.waits == "yes" || s.waits == "no") {
@@ -114,8 +115,8 @@ func lastLines(output string) string {
 	return strings.ToValidUTF8(text[:min(len(text), 500)], "")
 }
 
-// errExit marks an action that has run to its end, and has failed.
-var errExit = errors.New("exited with status")
+// exitRefused is the exit status of a script whose server is running, but cannot be observed.
+const exitRefused = 3
 
 // run runs an action, and returns its output without the password.
 func (d *Driver) run(ctx context.Context, action string, args ...string) (string, error) {
@@ -140,8 +141,10 @@ func (d *Driver) run(ctx context.Context, action string, args ...string) (string
 	switch {
 	case err != nil || ctx.Err() != nil:
 		return "", fmt.Errorf("the action %s of the replication script did not complete: %w", action, cmp.Or(ctx.Err(), err))
+	case code == exitRefused:
+		return "", fmt.Errorf("%w of the replication script: %s", native.ErrRefused, lastLines(output))
 	case code != 0:
-		return "", fmt.Errorf("the action %s of the replication script %w %d: %s", action, errExit, code, lastLines(output))
+		return "", fmt.Errorf("the action %s of the replication script exited with status %d: %s", action, code, lastLines(output))
 	}
 	return output, nil
 }
@@ -179,8 +182,8 @@ func (d *Driver) status(ctx context.Context, maxAge time.Duration) (status, erro
 // Observe samples the running server.
 func (d *Driver) Observe(ctx context.Context) (native.Sample, error) {
 	s, err := d.status(ctx, statusEvery)
-	if errors.Is(err, errExit) && s.state == statePrimary {
-		err = fmt.Errorf("%w: %w", native.ErrRefused, err)
+	if errors.Is(err, native.ErrRefused) && s.state == "" {
+		err = errors.New(err.Error()) // it is idle, so it serves nobody else either
 	}
 	if err != nil {
 		return native.Sample{}, err
@@ -189,7 +192,7 @@ func (d *Driver) Observe(ctx context.Context) (native.Sample, error) {
 	if d.sawIdle = out.Idle; out.Primary {
 		d.observePrimary(ctx, s, &out)
 	}
-	if out.Streaming {
+	if out.Streaming || s.state == stateConnecting && s.why == "" { // a long transfer must not be started again
 		d.followedAt = time.Now()
 	}
 	return out, nil

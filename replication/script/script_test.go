@@ -93,7 +93,7 @@ func TestTheStatusOfAScriptIsReadOrRefused(t *testing.T) {
 	for output, want := range map[string]status{
 		"state=idle position=0":                                  {state: stateIdle, position: 1, applied: 1},
 		"a warning\r\nstate=streaming  applied=3 position=5\r\n": {state: stateStreaming, position: 6, applied: 4},
-		"state=broken position=5 waits=no new=1\nno\nlog\n":      {stateBroken, 6, 6, "no", "no; log"},
+		"state=broken position=5 waits=no new=1\nno\nlog\n":      {stateBroken, 6, 6, "no", "", "no; log"},
 
 		"": {}, "state=idle": {}, "state=master position=1": {}, "state=idle position=-1": {}, "state=idle position=0/16B3748": {},
 		"state=primary position=1 waits=ON": {}, "state=idle position=18446744073709551615": {},
@@ -118,6 +118,10 @@ func TestAStandbyIsAttachedOncePerPromotion(t *testing.T) {
 	if err := follow("state=connecting position=0\nit's or it''s is wrong", ""); err == nil || err.Error() != "*** or *** is wrong" {
 		t.Errorf("the reason is missing or has the password: %v", err)
 	}
+	n.followedAt = time.Now().Add(-followAgain)
+	_ = follow("state=connecting position=0\nno route", "follow a")
+	n.followedAt = time.Now().Add(-followAgain)
+	n.must(follow("state=connecting position=0", "")) // a long transfer
 	n.must(follow("state=streaming position=9", ""))
 	if p := n.Peer(t.Context()); p.Follows != "first" || p.Position != 10 || p.Restarted {
 		t.Errorf("%+v", p)
@@ -146,7 +150,7 @@ func TestAPrimaryWaitsBeforeItsFirstCommitAndNeedsANewAnswerForABarrier(t *testi
 	n.must(n.Prepare(true, native.Waits{Members: cluster.SetOf(1)}))
 	n.reports("state=idle position=4")
 	n.must(n.Promote(t.Context(), 0))
-	n.wantActions("wait 192.0.2.1\npromote")
+	n.wantActions("wait 192.0.2.1\npromote idle yes")
 	n.write("status", "state=primary position=4 waits=no")
 	if s, _ := n.Observe(t.Context()); !s.Restarted || !s.Overridden {
 		t.Errorf("%+v", s)
@@ -157,6 +161,12 @@ func TestAPrimaryWaitsBeforeItsFirstCommitAndNeedsANewAnswerForABarrier(t *testi
 	n.answers[1].at = n.waitsAt.Add(1)
 	if after, _ := n.Barrier(t.Context()); before != 0 || after != 5 {
 		t.Errorf("barriers %d and %d", before, after)
+	}
+	run := n.own.Run
+	n.write("status", "state=primary position=1 waits=yes")
+	n.lastAt = time.Time{}
+	if s, _ := n.Observe(t.Context()); !s.Restarted || n.own.Run == run {
+		t.Errorf("the standbys still count after the log was reset: %+v", s)
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// followAgain is how long a standby may try one address of the primary.
+	// followAgain is how long a standby may fail at one address of the primary.
 	followAgain = 10 * time.Second
 	// maxSaved limits the saved data directories, so that a standby that fails after each clone does not fill the disk.
 	maxSaved = 3
@@ -20,7 +20,7 @@ const (
 // following is the state of a standby.
 type following struct {
 	compared   native.Peer // the primary, as Compare has last seen it
-	followedAt time.Time   // when the script was last told to follow, or was last seen streaming
+	followedAt time.Time   // when the script was last told to follow, or last reported no problem
 	attempts   int
 }
 
@@ -55,7 +55,6 @@ func (d *Driver) Follow(ctx context.Context, hosts []string, _ cluster.Epoch) er
 	case len(hosts) == 0:
 		return native.ErrNoPrimary
 	case d.own.Follows != d.compared.Run, s.state == stateIdle:
-		d.attempts = 0
 	case s.state == stateConnecting && time.Since(d.followedAt) >= followAgain:
 		d.attempts++
 	case s.state != stateStreaming && s.why != "":
@@ -63,13 +62,15 @@ func (d *Driver) Follow(ctx context.Context, hosts []string, _ cluster.Epoch) er
 	default:
 		return nil
 	}
+	again := d.own.Follows == d.compared.Run
 	d.update(func() { d.own.Follows = "" })
 	if err := d.act(ctx, actionTimeout, "follow", hosts[d.attempts%len(hosts)]); err != nil {
+		d.attempts++
 		return err
 	}
 	d.followedAt = time.Now()
 	d.update(func() { d.own.Follows = d.compared.Run })
-	if d.attempts > 0 && s.why != "" {
+	if s.state == stateConnecting && s.why != "" && again {
 		return errors.New(s.why)
 	}
 	return nil

@@ -8,8 +8,9 @@
 #     (umask 077; echo 'secret' > /etc/redis/replication.password)
 # [other nodes] Remove the local data, which will be copied from the first node:
 #     rm -rf /var/lib/redis
-# [first node] Redis will load only an append-only file. Create one from the snapshot, unless there is one:
-#     (cd /var/lib/redis; [ -e appendonlydir ] || { [ ! -e dump.rdb ] || cp -np dump.rdb appendonly.aof; touch appendonly.aof; chown redis: appendonly.aof; })
+# [first node] Redis will load only an append-only file. If its snapshot is newer, or there is no data, create one:
+#     (cd /var/lib/redis; [ ! -e dump.rdb ] || find . -path './appendonly*' -newer dump.rdb | grep -q . || { [ ! -e appendonlydir ] || mv appendonlydir old-aof.$$; cp -p dump.rdb appendonly.aof; })
+#     [ -n "$(ls /var/lib/redis)" ] || install -o redis /dev/null /var/lib/redis/appendonly.aof
 
 service "redis" {
   nodes = ["a", "b"]

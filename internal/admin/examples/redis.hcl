@@ -7,8 +7,8 @@
 #     printf 'requirepass secret\nappendonly yes\nappendfsync always\n' >> /etc/redis/redis.conf
 # [other nodes] Remove the local data, which will be replicated from the first node:
 #     rm -rf /var/lib/redis
-# [first node] Redis will ignore its snapshot, so copy that to an append-only file. Then move the data into a volume:
-#     (cd /var/lib/redis; [ -e appendonlydir ] || [ ! -e dump.rdb ] || cp -np dump.rdb appendonly.aof)
+# [first node] Redis will load only an append-only file. If its snapshot is newer, create one. Then move the data into a volume:
+#     (cd /var/lib/redis; [ ! -e dump.rdb ] || find . -path './appendonly*' -newer dump.rdb | grep -q . || { [ ! -e appendonlydir ] || mv appendonlydir old-aof.$$; cp -p dump.rdb appendonly.aof; })
 #     hanode volume adopt redis/data --from /var/lib/redis
 
 service "redis" {

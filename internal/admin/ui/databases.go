@@ -44,7 +44,9 @@ func databaseText(r api.DatabaseReplica, inSync bool) string {
 		text += fmt.Sprintf(", %s of %s", human.Bytes(c.DoneBytes), human.Bytes(c.TotalBytes))
 	}
 	if lag := r.Lag; lag != nil && lag.Bytes < 0 {
-		text += ", lag " + human.Duration(lag.Ms.D())
+		if text += ", lag " + human.Duration(lag.Ms.D()); lag.ReplayEntries > 0 {
+			text += ", " + count(lag.ReplayEntries, "transaction") + " to replay"
+		}
 	} else if lag != nil {
 		if text += ", lag " + human.Bytes(lag.Bytes); lag.Ms > 0 {
 			text += " (" + human.Duration(lag.Ms.D()) + ")"

@@ -49,6 +49,9 @@ func (r *Replicator) lead(ctx context.Context, f *decide.Facts) time.Duration {
 	} else {
 		l.Unobserved(rt.Now())
 	}
+	if r.hasScript() && errors.Is(r.observeErr, native.ErrRefused) && !r.stored.Standby {
+		l.Unguarded()
+	}
 	r.mu.Lock()
 	r.counted = l.Counted()
 	r.mu.Unlock()

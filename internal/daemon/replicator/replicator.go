@@ -147,6 +147,11 @@ func (r *Replicator) currentFacts() decide.Facts {
 	return r.facts
 }
 
+// hasScript reports whether N9 applies.
+func (r *Replicator) hasScript() bool {
+	return r.Runner.Spec().Replication.Engine != cluster.EnginePostgres
+}
+
 func (r *Replicator) hurry() {
 	select {
 	case r.wake <- struct{}{}:

@@ -85,3 +85,38 @@ func TestAStandbyThatWasPromotedByHandIsStoppedAndSaved(t *testing.T) {
 		r.await("b is in sync again, and reports its saved data", func() bool { return r.inSync() && r.b.alarms[alarm.Divergent.Code] })
 	})
 }
+
+func TestAStandbyStopsFollowingAsSoonAsAnotherNodeIsForced(t *testing.T) {
+	withRig(t, cluster.ReplicationAsync, func(r *rig) {
+		r.do(func() {
+			r.a.tenure, r.a.state = 0, "" // so that there is no primary to compare with
+			r.facts.Epoch, r.facts.Grant, r.facts.Forced = 2, 2, 2
+			r.commit(cluster.SetOf(1))
+		})
+		r.await("b is idle", func() bool { return r.b.state == "idle" })
+	})
+}
+
+func TestAStandbyLeavesWhenThePrimaryCannotRelyOnIt(t *testing.T) {
+	for mode, fault := range map[string]func(*node){
+		cluster.ReplicationAsync: func(a *node) { a.refuses = true },
+		cluster.ReplicationSync:  func(a *node) { a.pending = "7" },
+	} {
+		withRig(t, mode, func(r *rig) {
+			began := time.Now()
+			r.do(func() { fault(r.a) })
+			if r.await("b has left", func() bool { return !r.inSync() }); time.Since(began) > 2500*time.Millisecond {
+				r.Errorf("in mode %s, that took %v", mode, time.Since(began))
+			}
+		})
+	}
+}
+
+func TestAStandbyStaysInSyncWhileThePrimaryIsDown(t *testing.T) {
+	withRig(t, cluster.ReplicationAsync, func(r *rig) {
+		r.do(func() { r.a.state = "" })
+		if time.Sleep(time.Minute); !r.holds(r.inSync) {
+			r.Error("b can no longer take over")
+		}
+	})
+}

@@ -155,7 +155,7 @@ func (r *Replicator) describe(f *decide.Facts, own api.DatabaseReplica) api.Repl
 			row.Position = r.Driver.Format(p.Position)
 			row.Lag = &api.DatabaseLag{Bytes: p.LagBytes, Ms: api.Ms(p.Lag), ReplayBytes: max(int64(p.Position-p.Applied), 0)}
 			if !spec.CountsBytes() {
-				row.Lag.Bytes, row.Lag.ReplayBytes = -1, -1
+				row.Lag.Bytes, row.Lag.ReplayBytes, row.Lag.ReplayEntries = -1, -1, row.Lag.ReplayBytes
 			}
 		default:
 			continue

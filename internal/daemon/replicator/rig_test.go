@@ -44,7 +44,8 @@ type node struct {
 	state             string // of the server; "": it is stopped
 	position          int
 	waits             bool
-	diverged          bool
+	diverged, refuses bool
+	pending           string
 	ownState          cluster.ReplicaState
 	alarms            map[string]bool
 	promotions        int
@@ -219,6 +220,8 @@ func (n *node) runScript(_ context.Context, action string, argv, _ []string) ([]
 		n.diverged = false
 	case n.state == "":
 		return []byte("not running"), 1, nil
+	case n.refuses:
+		return []byte("too many clients"), 3, nil
 	case action == "wait", action == "block":
 		n.waits = action == "block" || len(argv) > 2
 	case action == "promote":
@@ -232,5 +235,5 @@ func (n *node) runScript(_ context.Context, action string, argv, _ []string) ([]
 	case n.state == "streaming" && !r.frozen:
 		n.position = n.other().position
 	}
-	return fmt.Appendf(nil, "state=%s position=%d\n", n.state, n.position), 0, nil
+	return fmt.Appendf(nil, "state=%s position=%d pending=%s\n", n.state, n.position, n.pending), 0, nil
 }

@@ -43,6 +43,11 @@ func (r *Replicator) follow(ctx context.Context, f *decide.Facts) time.Duration 
 		r.repairing(ctx, f, api.DatabaseStopped, func() error { return errors.Join(r.receipt.flush(), r.Runner.StopStandby(ctx)) })
 		return 0
 	}
+	// Such a standby reconnects without hanode, and may then replace its data before that is saved (N9). It restarts idle.
+	if r.hasScript() && r.asStandby && r.observeErr == nil && !r.sample.Idle && f.Holder.Member != f.Self.Member && r.evidence(f).PrecedesForce() {
+		_ = r.repairing(ctx, f, api.DatabaseStopped, func() error { return r.Runner.StopStandby(ctx) }) // the next step repeats it
+		return primaryPoll
+	}
 	if r.deferred && time.Since(r.askedAt) >= time.Second && r.whyUnusable(f) == nil && !r.evidence(f).Resumes() {
 		r.askedAt = time.Now()
 		r.Runner.StartStandby()

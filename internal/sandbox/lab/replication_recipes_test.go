@@ -282,13 +282,60 @@ func TestReplicationOfMariaDBPromotesNoRestartedStandby(t *testing.T) {
 func TestReplicationOfMariaDBInModeStrictNeverCommitsAlone(t *testing.T) {
 	longReplicationTest(t)
 	b, w := mariaDBRecipe.start(t, `mode = "strict"`, "a", "b")
-	b.kill("b")
+	b.on("b", `setsid mariadb -e "lock table app.acks read; do sleep(3)" >/dev/null 2>&1 &`) // b is promoted with commits to replay
+	w.awaitCommits()
+	b.kill("a")
 	before := len(w.all())
 	b.awaitAlarm("commits-blocked", "db")
 	if got := len(w.all()) - before; got > len(b.everywhere()) {
 		t.Errorf("%d commits have returned without a standby", got)
 	}
-	b.powerOn("b")
+	// Three commits form a group, and the first session is killed.
+	if out := b.on("b", `mariadb -e "set global binlog_commit_wait_count = 100, binlog_commit_wait_usec = 500000"
+for id in 1 2 3; do timeout 3 mariadb -e "insert into app.acks values (-$id)" 2>/dev/null && echo "returned $id" & sleep 0.1; done; sleep 1
+mariadb -Ne "select concat('kill ', id, ';') from information_schema.processlist where user = 'app' or info like 'insert%(-1)'" | mariadb -f
+wait; mariadb -e "set global binlog_commit_wait_count = 0"`); strings.Contains(out, "returned") {
+		t.Errorf("the end of one session has acknowledged others:\n%s", out)
+	}
+	b.powerOn("a")
+	w.awaitCommits()
+	w.judge()
+}
+
+func TestReplicationOfMariaDBRepairsAStandbyThatCannotContinue(t *testing.T) {
+	longReplicationTest(t)
+	b, w := mariaDBRecipe.start(t, "", "a", "b")
+	repaired := func(saved int) {
+		t.Helper()
+		b.awaitDB("b was saved", func(v *api.Service) bool { return len(v.Replication.Divergent) == saved })
+		b.awaitInSync()
+		w.awaitCommits()
+	}
+	b.on("a", `mariadb -e "use app; create table t (id int primary key, s text); create table gone (n int); create view v as select * from gone; drop table gone
+  ; create table h (n int) with system versioning; insert into h values (1); update h set n = 2; set gtid_domain_id = 7; create table f (n float)"`)
+	b.until("b has the table", func() bool { return strings.Contains(b.on("b", "mariadb -e 'show tables from app'"), "v") })
+	b.on("b", `mariadb -e "set sql_log_bin = 0; insert into app.t values (1, '')"`)
+	b.on("a", `mariadb -e "insert into app.t values (1, '
+logged: x[\$(touch /tmp/injected)]
+')"`)
+	b.awaitAlarm("replication-failed", "would round the FLOAT column app.f.n")
+	b.on("a", `mariadb -e "alter table app.f modify n double"`)
+	repaired(1)
+	if got := b.on("b", `mariadb -Ne "select count(*) from app.h for system_time all"`); got != "2" {
+		t.Errorf("the clone has %s versions of a row", got)
+	}
+	b.on("b", "test ! -e /tmp/injected")
+	b.on("a", `mariadb -e "reset master"`)
+	repaired(2)
+
+	b.on("b", `mariadb -e "stop slave; set global replicate_ignore_db = 'app'"`)
+	b.awaitAlarm("replication-failed", "a filter would keep commits from the standby")
+	b.on("b", `mariadb -e "set global replicate_ignore_db = ''"`)
+	b.awaitInSync()
+
+	b.on("b", `setsid mariadb -e "lock table app.acks read; do sleep(600)" >/dev/null 2>&1 &`) // it must not delay the promotion
+	w.awaitCommits()
+	b.kill("a")
 	w.awaitCommits()
 	w.judge()
 }
