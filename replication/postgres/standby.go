@@ -172,10 +172,7 @@ func (d *Driver) relate(ctx context.Context, c *control, history []span, oldest 
 	if c.reached > fork || c.checkpoint == fork { // it has passed the fork, and no longer has the WAL from there
 		return native.Unrelated, 0, nil
 	}
-	var end uint64
-	for _, s := range all {
-		end = max(end, s.number)
-	}
+	end := c.replayable(all, history)
 	if end >= oldest || end != d.gapEnd || d.gapSince.IsZero() {
 		d.gapEnd, d.gapSince = end, time.Now()
 	}
@@ -183,6 +180,22 @@ func (d *Driver) relate(ctx context.Context, c *control, history []span, oldest 
 		return native.Gap, 0, nil
 	}
 	return native.Behind, 0, nil
+}
+
+// replayable returns the segment at which a replay from the last checkpoint runs out of WAL. Later segments do not count: pg_rewind
+// copies those that the primary has, even if the ones before them are gone.
+func (c *control) replayable(all []segment, history []span) uint64 {
+	latest := map[uint64]uint32{} // the timeline of each segment
+	for _, s := range all {
+		latest[s.number] = max(latest[s.number], s.timeline)
+	}
+	for end := uint64(c.checkpoint) / c.segmentSize; ; end++ {
+		// A segment in which a timeline begins is complete only on that timeline.
+		at := slices.IndexFunc(history, func(s span) bool { return uint64(s.end)/c.segmentSize > end })
+		if at < 0 || latest[end] < history[at].timeline || latest[end+1] == 0 {
+			return end
+		}
+	}
 }
 
 // Follow makes the standby stream from a primary. Compare has stored the password.
