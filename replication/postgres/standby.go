@@ -22,9 +22,10 @@ const gapConfirmed = 5 * time.Second
 
 // connInfo is the libpq connection string for a primary with these addresses. It contains no password. Without tcp_user_timeout, a
 // WAL sender can block while it sends its last message to a dead node, and a checkpoint that has terminated it waits for that.
+// The client needs it too, because the kernel sends no keepalives while a request is unacknowledged.
 func (d *Driver) connInfo(hosts []string, name string, options ...string) string {
 	return fmt.Sprintf("host=%s port=%d user=%s passfile=%s application_name=%s connect_timeout=2 keepalives_idle=5 keepalives_interval=2 keepalives_count=5 "+
-		"options=%s",
+		"tcp_user_timeout=15000 options=%s",
 		quoteOption(strings.Join(hosts, ",")), d.Spec().Replication.Port, Role, quoteOption(d.passFile()), name,
 		quoteOption(strings.Join(append(options, "-c tcp_user_timeout=15s"), " ")))
 }
