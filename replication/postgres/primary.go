@@ -109,21 +109,27 @@ func (d *Driver) Serve(ctx context.Context, tenure cluster.Epoch, standbys clust
 		return fmt.Errorf("cannot create the replication slots: %w", err)
 	}
 	want := strconv.FormatUint(uint64(tenure), 10)
-	rows, err := d.query(ctx, `select current_setting('hanode.tenure', true), exists(select from pg_roles where rolname = '`+Role+`')`)
+	rows, err := d.query(ctx, `select current_setting('hanode.tenure', true), exists(select from pg_roles where rolname = '`+Role+`'), `+roleIsComplete)
 	if err != nil {
 		return err
 	}
-	roleErr := d.keepRole(ctx, rows[0][1] == "t")
+	roleErr := d.keepRole(ctx, rows[0][1] == "t", rows[0][2] == "t")
 	if rows[0][0] != want {
 		err = d.alter(ctx, setting{"hanode.tenure", want})
 	}
 	return errors.Join(roleErr, err)
 }
 
+// roleIsComplete is true if the role has everything that keepRole grants.
+const roleIsComplete = `(select bool_and(rolcanlogin and rolreplication and pg_has_role(oid, 'pg_checkpoint', 'member')
+  and has_database_privilege(oid, 'postgres', 'connect') and has_function_privilege(oid, f, 'execute'))
+from pg_roles, unnest(array['pg_ls_dir(text, boolean, boolean)', 'pg_stat_file(text, boolean)', 'pg_read_binary_file(text)',
+  'pg_read_binary_file(text, bigint, bigint, boolean)']) f where rolname = '` + Role + `')`
+
 // keepRole gives the role its password, and the privileges that pg_rewind needs.
-func (d *Driver) keepRole(ctx context.Context, present bool) error {
+func (d *Driver) keepRole(ctx context.Context, present, complete bool) error {
 	password, err := d.readPassword()
-	if err != nil || present && password == d.password {
+	if err != nil || complete && password == d.password {
 		return err
 	}
 	verifier, err := scramVerifier(password)
