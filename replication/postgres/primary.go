@@ -78,11 +78,21 @@ func (d *Driver) cloneProgress(ctx context.Context, n cluster.MemberNo) native.S
 	return s
 }
 
+// unblockReplay ends the sessions that may be delaying the replay. A promotion would wait for them for max_standby_streaming_delay,
+// which can be unlimited. Only a lock shows exactly which sessions they are.
+const unblockReplay = `
+select pg_terminate_backend(c.pid) from pg_stat_activity s, pg_stat_activity c
+where s.backend_type = 'startup' and c.backend_type = 'client backend' and c.pid <> pg_backend_pid() and case
+  when s.wait_event_type = 'Lock' then c.pid in (select held.pid from pg_locks held join pg_locks wanted using (database, relation)
+    where wanted.pid = s.pid and not wanted.granted)
+  when s.wait_event_type = 'BufferPin' or s.wait_event like 'RecoveryConflict%' then c.backend_xmin is not null or c.xact_start is not null end`
+
 // Promote asks a standby to become the primary, and does not wait for that. The slots come first, because the checkpoint after
 // a promotion removes WAL that the other nodes need.
 func (d *Driver) Promote(ctx context.Context, standbys cluster.MemberSet) error {
 	_ = d.keepSlots(ctx, standbys) // Serve repeats this, and reports its errors
 	if _, err := d.query(ctx, `select pg_promote(false)`); err == nil {
+		_, _ = d.query(ctx, unblockReplay) // the caller repeats the promotion until it has ended
 		return nil
 	}
 	_, err := d.tool(ctx, "pg_ctl", "promote", "--no-wait", "-D", d.dataDir()) // a standby that accepts no connections can still be promoted
