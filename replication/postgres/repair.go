@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 	"github.com/hanode/hanode/internal/base/smallfile"
 	"github.com/hanode/hanode/replication/native"
 )
@@ -119,16 +120,63 @@ func (d *Driver) markStandby(dir string) error {
 	return err
 }
 
+const (
+	// If pg_wal is a symbolic link, a clone keeps its WAL on that disk, in a subdirectory with this prefix. The link's target is still in
+	// use during the clone, and its parent may not be writable.
+	clonedWAL  = "hanode-wal-"
+	timeInName = "20060102-150405.000"
+)
+
+// linkedWAL returns the target of a data directory's pg_wal, or "" unless that is a symbolic link to an absolute path.
+func linkedWAL(dir string) string {
+	if target, _ := os.Readlink(filepath.Join(dir, "pg_wal")); filepath.IsAbs(target) {
+		return filepath.Clean(target)
+	}
+	return ""
+}
+
+// walFile matches what PostgreSQL creates in pg_wal.
+var walFile = lazyregexp.New(`^([0-9A-F]{24}(\..+)?|[0-9A-F]{8}\.history|archive_status|summaries)$`)
+
+// removeData deletes a data directory, and its WAL if that is on another disk. Other files on that disk are kept.
+func removeData(dir string) error {
+	if wal := linkedWAL(dir); wal != "" {
+		entries, _ := os.ReadDir(wal) // it may be gone already
+		for _, e := range entries {
+			if walFile.MatchString(e.Name()) {
+				if err := os.RemoveAll(filepath.Join(wal, e.Name())); err != nil {
+					return err
+				}
+			}
+		}
+		if strings.HasPrefix(filepath.Base(wal), clonedWAL) {
+			_ = os.Remove(wal) // unless it has other files
+		}
+	}
+	return os.RemoveAll(dir)
+}
+
 // Clone copies the primary into the work directory. The data directory stays unchanged until Install.
 func (d *Driver) Clone(ctx context.Context, hosts []string) error {
 	clone := filepath.Join(d.workDir(), "clone")
-	remove := func() error { return d.asUser(func() error { return os.RemoveAll(clone) }) }
+	remove := func() error { return d.asUser(func() error { return removeData(clone) }) }
 	if err := remove(); err != nil {
 		return err
 	}
-	_, err := d.tool(ctx, "pg_basebackup", "-D", clone, "-d", d.connInfo(hosts, cloneName(d.Self)), "--no-password", "--checkpoint=fast",
-		"--wal-method=stream", "--slot", slotName(d.Self), "--no-manifest")
-	if err != nil {
+	args := []string{"-D", clone, "-d", d.connInfo(hosts, cloneName(d.Self)), "--no-password", "--checkpoint=fast",
+		"--wal-method=stream", "--slot", slotName(d.Self), "--no-manifest"}
+	if err := d.asUser(func() error {
+		if wal := linkedWAL(d.dataDir()); wal != "" {
+			if strings.HasPrefix(filepath.Base(wal), clonedWAL) {
+				wal = filepath.Dir(wal)
+			}
+			args = append(args, "--waldir", filepath.Join(wal, clonedWAL+time.Now().UTC().Format(timeInName)))
+		}
+		return nil
+	}); err != nil {
+		return err
+	}
+	if _, err := d.tool(ctx, "pg_basebackup", args...); err != nil {
 		return errors.Join(err, remove())
 	}
 	return d.markStandby(clone)
@@ -140,12 +188,13 @@ func (d *Driver) Install(keep bool) error {
 	d.gapSince = time.Time{}
 	return d.asUser(func() error {
 		old := filepath.Join(d.workDir(), "replaced")
+		// After an interrupted attempt, an operator may have reused the WAL directory that old links to.
 		if err := os.RemoveAll(old); err != nil {
 			return err
 		}
 		to := old
 		if keep {
-			to = filepath.Join(d.divergentDir(), "data-"+time.Now().UTC().Format("20060102-150405.000"))
+			to = filepath.Join(d.divergentDir(), "data-"+time.Now().UTC().Format(timeInName))
 		}
 		if exists(d.dataDir()) {
 			if err := rename(d.dataDir(), to); err != nil {
@@ -155,6 +204,6 @@ func (d *Driver) Install(keep bool) error {
 		if err := rename(filepath.Join(d.workDir(), "clone"), d.dataDir()); err != nil {
 			return err
 		}
-		return os.RemoveAll(old)
+		return removeData(old)
 	})
 }
