@@ -277,7 +277,9 @@ select pg_current_wal_flush_lsn()`
 
 // Checkpoint shortens the next shutdown. It is repeated once if clients had time to modify many more pages.
 func (d *Driver) Checkpoint(ctx context.Context) error {
-	c, err := d.connect(ctx)
+	connecting, cancel := context.WithTimeout(ctx, queryTimeout) // the postmaster may hang while its sessions answer
+	defer cancel()
+	c, err := d.connect(connecting)
 	if err != nil {
 		return err
 	}
