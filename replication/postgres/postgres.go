@@ -50,6 +50,8 @@ type Driver struct {
 	waits      native.Waits
 	order      []cluster.MemberNo // of the standbys in synchronous_standby_names
 	accepted   []string           // the values of that setting that may be in effect
+	senders    []string           // the PIDs of the WAL senders that have used a standby's slot
+	namesake   error              // another client has the name of a standby
 	nudgeUntil time.Time
 	password   string // that the role was last given
 	reload     bool   // the server has not read its changed settings yet

@@ -22,7 +22,8 @@ import (
 
 // The standbys are read before the position, so that none appears to be ahead of its primary.
 const observeSQL = `
-select a.application_name, w.state, w.flush_lsn, w.replay_lsn from pg_stat_get_wal_senders() w, pg_stat_get_activity(w.pid) a order by w.flush_lsn desc nulls last;
+select a.application_name, w.state, w.flush_lsn, w.replay_lsn, w.pid, (select slot_name from pg_get_replication_slots() where active_pid = w.pid)
+from pg_stat_get_wal_senders() w, pg_stat_get_activity(w.pid) a order by w.flush_lsn desc nulls last;
 select r, case when r then pg_last_wal_receive_lsn() else pg_current_wal_flush_lsn() end, pg_last_wal_replay_lsn(),
   current_setting('synchronous_standby_names'), ` + commitsWait + `, (pg_stat_get_wal_receiver()).status,
   case when r then pg_is_wal_replay_paused() end
@@ -50,12 +51,22 @@ func (d *Driver) Observe(ctx context.Context) (s native.Sample, err error) {
 		s.Stored = s.Position
 	}
 	s.Overridden = !slices.Contains(d.accepted, own[3]) || own[4] != "t" && !d.Spec().Replication.Async()
+	known := d.senders
+	d.senders, d.namesake = nil, nil
 	for _, row := range rows[:len(rows)-1] {
 		var n cluster.MemberNo
 		if _, err := fmt.Sscanf(row[0], "hanode_node%d", &n); err != nil || n > cluster.MaxMembers {
 			continue
 		}
 		if row[0] == standbyName(n, d.waits.Tenure) {
+			// PostgreSQL accepts the acknowledgments of any client with that name. Only the standby has the slot, until just before it disconnects.
+			if pid := row[4]; row[5] == slotName(n) || slices.Contains(known, pid) {
+				d.senders = append(d.senders, pid)
+			} else if row[2] != "" {
+				s.Overridden = true
+				d.namesake = fmt.Errorf("the replication client of PID %s uses a standby's application_name %s, so no standby counts as in sync; stop or rename that client", pid, row[0])
+				continue
+			}
 			s.Standbys = append(s.Standbys, native.Standby{Member: n, Position: parseLSN(row[2]), Applied: parseLSN(row[3]), Streaming: row[1] == "streaming"})
 		} else if row[0] == cloneName(n) && row[1] == "backup" {
 			s.Standbys = append(s.Standbys, d.cloneProgress(ctx, n))
@@ -127,7 +138,7 @@ func (d *Driver) Serve(ctx context.Context, tenure cluster.Epoch, standbys clust
 	if rows[0][0] != want {
 		err = d.alter(ctx, setting{"hanode.tenure", want})
 	}
-	return errors.Join(roleErr, err)
+	return errors.Join(roleErr, err, d.namesake)
 }
 
 // roleIsComplete is true if the role has everything that keepRole grants.
