@@ -56,7 +56,7 @@ func (b *Handlers) Apply(ctx context.Context, r api.ApplyRequest, p api.Progress
 	changed, same := touched(next, changes)
 	plan := &api.Plan{Order: fmt.Sprintf("apply %s", file), SpecVersion: version, Unchanged: same}
 	for _, c := range changes {
-		d, warning := deltaOf(c, r.Remove)
+		d, warning := deltaOf(c, now, r.Remove)
 		if d.Class == string(spec.Refused) {
 			return nil, refusedChange(c, changes, r.Remove)
 		}
@@ -401,14 +401,19 @@ func CheckText(file string, text []byte) []api.Diagnostic {
 }
 
 // deltaOf is a change of the spec as a plan shows it. remove: the services whose deletion is ordered.
-func deltaOf(c spec.Change, remove []string) (d api.SpecDelta, warning string) {
+func deltaOf(c spec.Change, now *cluster.Spec, remove []string) (d api.SpecDelta, warning string) {
 	d = api.SpecDelta{Object: "service " + c.Service, Key: c.Key, From: c.Old, To: c.New, Class: string(c.Class)}
 	switch {
 	case c.Service == "":
 		d.Object, d.Key, _ = strings.Cut(c.Key, " ") // "cluster", "max_failovers"
 	case c.Key == "service" && c.Class == spec.Refused && slices.Contains(remove, c.Service):
 		d.Class = api.ClassNeedsStop
-		warning = c.Service + " will be stopped and deleted from the spec; the files of its volumes are kept"
+		warning = c.Service + " will be stopped and deleted from the spec"
+		if was := now.Service(c.Service); was != nil && was.Replication != nil {
+			warning += "; its data directory " + was.Replication.DataDirectory + " is kept on every node"
+		} else if was.HasData() {
+			warning += "; the files of its volumes are kept"
+		}
 	}
 	return d, warning
 }

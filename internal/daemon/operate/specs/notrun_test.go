@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/internal/api"
 )
@@ -37,14 +38,21 @@ func TestACheckThatNobodyWouldRunIsAWarning(t *testing.T) {
 }
 
 func TestAPlanNamesWhatIsChangedAndWhatIsDeleted(t *testing.T) {
-	if d, _ := deltaOf(spec.Change{Key: "cluster max_failovers", Old: "3", New: "9", Class: spec.Live}, nil); d.Object != "cluster" || d.Key != "max_failovers" {
+	if d, _ := deltaOf(spec.Change{Key: "cluster max_failovers", Old: "3", New: "9", Class: spec.Live}, nil, nil); d.Object != "cluster" || d.Key != "max_failovers" {
 		t.Errorf("a key of the cluster: %+v", d)
 	}
 	gone := spec.Change{Service: "web", Key: "service", Old: spec.Present, Class: spec.Refused}
-	if d, warning := deltaOf(gone, []string{"web"}); d.Class != api.ClassNeedsStop || !strings.Contains(warning, "web will be stopped") {
-		t.Errorf("a service that is to be deleted: %+v, %q", d, warning)
+	for kept, was := range map[string]cluster.ServiceSpec{
+		"":                                    {Name: "web"},
+		"; the files of its volumes are kept": {Name: "web", Volumes: []cluster.VolumeSpec{{Name: "data"}}},
+		"; its data directory /pg is kept on every node": {Name: "web", Replication: &cluster.ReplicationSpec{DataDirectory: "/pg"}},
+	} {
+		d, warning := deltaOf(gone, &cluster.Spec{Services: []cluster.ServiceSpec{was}}, []string{"web"})
+		if d.Class != api.ClassNeedsStop || warning != "web will be stopped and deleted from the spec"+kept {
+			t.Errorf("a service that is to be deleted: %+v, %q", d, warning)
+		}
 	}
-	if d, _ := deltaOf(gone, []string{"mail"}); d.Class != string(spec.Refused) {
+	if d, _ := deltaOf(gone, nil, []string{"mail"}); d.Class != string(spec.Refused) {
 		t.Errorf("a service that is missing in the file: %+v", d)
 	}
 }

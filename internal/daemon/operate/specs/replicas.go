@@ -123,7 +123,9 @@ func (b *Handlers) canMoveToNewNodes(was, is *cluster.ServiceSpec, dropped []str
 		both := slices.Clone(is.Nodes)
 		both = slices.Insert(both, 0, slices.DeleteFunc(slices.Clone(d.InSync), func(node string) bool { return !leaves(node) })...)
 		then := fmt.Sprintf("When hanode volume status %s shows %s in sync, apply this file again", is.Name, is.Nodes[0])
-		if slices.ContainsFunc(is.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "async" }) { // no standby is ever in sync
+		if is.Replication != nil {
+			then = fmt.Sprintf("When hanode status %s shows %s in sync, apply this file again", is.Name, is.Nodes[0])
+		} else if slices.ContainsFunc(is.Volumes, func(v cluster.VolumeSpec) bool { return v.Mode == "async" }) { // no standby is ever in sync
 			then = fmt.Sprintf("When hanode volume status %s shows that %s has caught up, run hanode service stop %[1]s and stop hanode on %[3]s. "+
 				"Then run hanode service start %[1]s and %[4]s, and apply this file again", is.Name, is.Nodes[0], both[0], admit.ForceCommand(is.Name, is.Nodes[0], both[0]))
 		}
