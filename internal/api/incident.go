@@ -44,7 +44,7 @@ type Clients string
 const (
 	ClientsUnknown Clients = ""        // there is no evidence either way
 	ClientsServed  Clients = "served"  // the service is ready on a reachable node
-	ClientsPartial Clients = "partial" // of a cluster: some services are served, and others are down or unknown
+	ClientsPartial Clients = "partial" // of a cluster: some services are served and others are down or unknown, or a database serves only reads
 	ClientsDown    Clients = "down"    // failed, held, or not ready yet
 	ClientsNone    Clients = "none"    // stopped by an operator, or there are no services
 )

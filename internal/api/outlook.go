@@ -1,6 +1,9 @@
 package api
 
-import "cmp"
+import (
+	"cmp"
+	"slices"
+)
 
 // Outlook is what happens to a service if its active node, or the site that owns it, fails now.
 // The keys if_active_fails and if_lost say the same for people.
@@ -22,6 +25,11 @@ func (o Outlook) IsDown() bool { return o == OutlookDown || o == OutlookFailsEve
 
 // SetOutlook sets the outlook together with its text.
 func (s *Service) SetOutlook(o Outlook, text string) { s.Outlook, s.IfActiveFails = o, text }
+
+// CommitsNeed reports whether a database in mode strict would have no standby in sync after the failure of a node.
+func (s *Service) CommitsNeed(node string) bool {
+	return s.Replication != nil && s.Replication.Mode == "strict" && len(s.InSync) <= 2 && slices.Contains(s.InSync, node)
+}
 
 // EffectiveOutlook returns the outlook, also of a service that an older daemon reported.
 func (s *Service) EffectiveOutlook() Outlook {

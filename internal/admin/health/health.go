@@ -79,6 +79,11 @@ func (r Row) ServedHere() bool {
 	return r.Clients == api.ClientsServed && r.Service.State != api.StateAway
 }
 
+// Blocked reports whether a database is known to answer reads while its commits are waiting.
+func (r Row) Blocked() bool {
+	return r.Clients == api.ClientsDown && incident.CommitsBlocked(r.Service)
+}
+
 // Quiet reports whether the row says everything about the service, so that a long list may just count it.
 func (r Row) Quiet() bool { return r.Rank == Healthy && r.Tone == Good }
 
@@ -134,6 +139,8 @@ func (r Row) summary() string {
 		return unknown
 	case r.ServedHere():
 		return v.Protection
+	case r.Blocked():
+		return "blocked"
 	case v.State == api.StateFailed && !v.Recovering || v.State == api.StateActive:
 		return api.Down
 	}

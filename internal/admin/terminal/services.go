@@ -41,6 +41,13 @@ var serviceOrders = []struct {
 	{"by latest change", func(a, b health.Row) int { return b.Service.Since.Compare(a.Service.Since.Time) }},
 }
 
+func presentClientsWord(r health.Row) ui.Word {
+	if r.Blocked() {
+		return ui.Word{Text: "READS ONLY", Tone: bad}
+	}
+	return clientsWord(r.Clients)
+}
+
 func clientsWord(c api.Clients) ui.Word {
 	switch c {
 	case api.ClientsServed:
@@ -73,7 +80,7 @@ func servicesPage() *page {
 				w.Standby = word(v.Standby)
 			}
 			c.rows = append(c.rows, row{id: v.Name, hidden: v.Group + " " + strings.Join(v.ProtectionReasons, " "),
-				cells:  []ui.Word{w.Name, clientsWord(r.Clients), w.State, w.Active, w.Standby, ui.InTone(r, r.Protection), w.Since, w.Outlook},
+				cells:  []ui.Word{w.Name, presentClientsWord(r), w.State, w.Active, w.Standby, ui.InTone(r, r.Protection), w.Since, w.Outlook},
 				detail: func() []string { return f.serviceDetail(v) },
 				options: func() options {
 					o := f.serviceOptions(v)
@@ -255,7 +262,7 @@ func ofService(name string, draw func(*frame, *page, *api.Service) content) func
 func servicePage(name string) *page {
 	return &page{title: name, command: "status " + name, draw: ofService(name, func(f *frame, _ *page, v *api.Service) content {
 		w := ui.ServiceWords(f.st, v)
-		clients := clientsWord(incident.ClientsOf(f.st, v))
+		clients := presentClientsWord(health.Of(f.st, v))
 		text := slices.Concat(f.wrap(strong, name), []string{"  clients  " + f.paint(clients.Tone, clients.Text)},
 			f.field("state", fmt.Sprintf("%s, epoch %s, since %s", w.State.Text, w.Epoch.Text, f.Clock(v.Since.Time))))
 		for _, node := range v.Nodes {

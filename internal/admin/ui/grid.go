@@ -51,6 +51,8 @@ func RoleOn(s *api.Status, v *api.Service, node string) Word {
 		return Word{"unknown", "warn"}
 	case node == v.Active && (v.State == api.StateStarting || v.State == api.StateMoving || v.State == api.StateStopping):
 		return Word{v.State, "warn"}
+	case node == v.Active && incident.CommitsBlocked(v):
+		return Word{"reads only", "bad"}
 	case node == v.Active, v.Run == "everywhere" && (len(v.ServedBy) > 0 || v.Protection == api.Down):
 		return Word{"not serving", "bad"}
 	case v.Run == "everywhere":
@@ -235,6 +237,8 @@ func effectOfLoss(s *api.Status, v *api.Service, m *api.Member, spareVotes int) 
 		return lossEffect{Word: Word{`keeps running, unless witness_lost is "hold"`, "warn"}, unsure: true}
 	case spareVotes < 0:
 		return plainly("DOWN: no quorum", "bad")
+	case v.CommitsNeed(m.Name):
+		return plainly("commits are blocked", "bad")
 	case v.Standby == m.Name:
 		return plainly("keeps running, loses its standby", "warn")
 	case spareVotes == 0 && m.Vote:

@@ -140,6 +140,11 @@ func Notes(s *api.Status, v *api.Service, o Options) []Piece {
 	}).Pieces
 }
 
+// DatabaseNotes are the notes about the replicas of a service with a replication block.
+func DatabaseNotes(v *api.Service, o Options) []Piece {
+	return On(o, func(w io.Writer, o Options) { databases(w, v, o) }).Pieces
+}
+
 // Move is a service's last move in words.
 type Move struct {
 	Title    string // "FAILOVER a to b 6 s ago"

@@ -13,17 +13,22 @@ import (
 
 // dataPage lists every service with data, and shows one in full: asking for that costs each node.
 type dataPage struct {
-	All     []health.Row
-	Service *api.Service
-	Copies  []copyView
-	Failed  *api.Error
-	Plots   *plotGroup
+	All      []health.Row
+	Service  *api.Service
+	Copies   []copyView
+	Database []ui.Piece // the replicas of a service with a replication block
+	Failed   *api.Error
+	Plots    *plotGroup
 }
 
 type copyView struct {
 	api.VolumeNode
 	Word    ui.Word
 	Buttons []button
+}
+
+func hasReplicas(sv *api.Service) bool {
+	return len(sv.Volumes)+len(sv.Regions) > 0 || sv.Replication != nil
 }
 
 func (s *Server) data(w http.ResponseWriter, r *http.Request) {
@@ -34,14 +39,18 @@ func (s *Server) data(w http.ResponseWriter, r *http.Request) {
 	v.Title = "Data · " + v.Name
 	var p dataPage
 	if st := v.Sight.Status; st != nil {
-		p.All = slices.DeleteFunc(health.Rows(st), func(r health.Row) bool { return len(r.Service.Volumes)+len(r.Service.Regions) == 0 })
+		p.All = slices.DeleteFunc(health.Rows(st), func(r health.Row) bool { return !hasReplicas(r.Service) })
 	}
 	if len(p.All) > 0 {
-		sv := p.All[max(0, slices.IndexFunc(p.All, func(row health.Row) bool { return row.Service.Name == r.URL.Query().Get("service") }))].Service
+		p.Service = p.All[max(0, slices.IndexFunc(p.All, func(row health.Row) bool { return row.Service.Name == r.URL.Query().Get("service") }))].Service
+	}
+	if sv := p.Service; sv != nil && sv.Replication != nil {
+		p.Database, p.Plots, v.Facts = ui.DatabaseNotes(sv, v.opts), v.plots(sv.Name, lagBytes), sv.Replication
+	} else if sv != nil {
 		a, err := ask(r.Context(), v.feed, "volumes of "+sv.Name, slowly/2, func(ctx context.Context, b api.Backend) (*api.VolumeAnswer, error) {
 			return api.CallVolume(ctx, b, api.VolumeRequest{Action: api.VolumeStatus, Service: sv.Name}, nil)
 		})
-		p.Service, p.Failed, p.Plots = sv, api.AsError(err), v.plots(sv.Name, lagBytes, ackWait)
+		p.Failed, p.Plots = api.AsError(err), v.plots(sv.Name, lagBytes, ackWait)
 		if err == nil {
 			v.Facts = a
 			for _, n := range a.Nodes {

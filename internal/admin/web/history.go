@@ -122,7 +122,7 @@ func (h *history) recordStatus(now time.Time, st *api.Status) {
 		if sv.LeaseRemainingMs > 0 {
 			h.add(now, seriesKey{leaseLeft, sv.Name, sv.Active}, millis(sv.LeaseRemainingMs))
 		}
-		if sv.Active == "" || len(sv.Volumes)+len(sv.Regions) == 0 {
+		if sv.Active == "" || !hasReplicas(sv) {
 			continue
 		}
 		if isFollowed(sv) {
@@ -145,7 +145,12 @@ func (h *history) recordStatus(now time.Time, st *api.Status) {
 }
 
 // isFollowed says whether a copy follows the active. Without one a lag of 0 would look well.
-func isFollowed(sv *api.Service) bool { return len(sv.InSync) > 1 || sv.LagBytes > 0 }
+func isFollowed(sv *api.Service) bool {
+	if sv.Replication != nil {
+		return slices.ContainsFunc(sv.Replication.Replicas, func(r api.DatabaseReplica) bool { return r.Lag != nil })
+	}
+	return len(sv.InSync) > 1 || sv.LagBytes > 0
+}
 
 // longestAckUs stands for the waits beyond the last bound that volume servers count by.
 const longestAckUs = 1 << 23

@@ -75,6 +75,8 @@ func serviceHeadline(st *api.Status, sv *api.Service) ui.Word {
 		return line("is serving clients on " + strings.Join(ui.ServingNodes(st, sv), ", "))
 	case clients == api.ClientsServed:
 		return line("is serving clients")
+	case r.Blocked():
+		return line("is answering reads, but commits are blocked")
 	case clients == api.ClientsNone:
 		return line("is " + sv.State)
 	case clients == api.ClientsUnknown && !st.Cluster.Quorum && st.Source != api.SourceLastKnown:
@@ -161,6 +163,8 @@ func (s *Server) service(w http.ResponseWriter, r *http.Request) {
 	measures := []measure{leaseLeft, roundTrip}
 	if len(sv.Volumes)+len(sv.Regions) > 0 {
 		measures = append([]measure{lagBytes, ackWait}, measures...)
+	} else if sv.Replication != nil {
+		measures = append([]measure{lagBytes}, measures...)
 	}
 	p.Plots, p.Seldom, v.Facts = v.plots(name, measures...), v.seldomButtons(sv), sv
 	s.show(w, http.StatusOK, v, "service", p)

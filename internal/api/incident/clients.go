@@ -19,12 +19,18 @@ func ClientsOf(s *api.Status, v *api.Service) api.Clients {
 		return api.ClientsNone
 	case s.Cluster.NotAdmitted != "" || awaitsState(*v) || partitioned(s, s.Node, v.Active): // what this node knows may be out of date
 		return api.ClientsUnknown
-	case v.State == api.StateActive && v.Protection != api.Down && (v.Replication == nil || !v.Replication.Blocked):
+	case v.State == api.StateActive && v.Protection != api.Down && !CommitsBlocked(v):
 		return api.ClientsServed
 	case !s.Cluster.Quorum && v.Active == "" && len(unreachableNodes(s, v)) > 0, mayServeAlone(s, v), mayServeRemotely(v):
 		return api.ClientsUnknown
 	}
 	return api.ClientsDown
+}
+
+// CommitsBlocked reports whether a healthy database answers reads, but completes no commit because it has no standby.
+// Its clients count as not served.
+func CommitsBlocked(v *api.Service) bool {
+	return v.State == api.StateActive && v.Protection != api.Down && v.Replication != nil && v.Replication.Blocked
 }
 
 // awaitsState reports whether a daemon that has just started knows only that a service exists.
@@ -138,6 +144,7 @@ type tally struct {
 	served, unknown, stopped []string
 	full                     []string // those of served whose writes fail for lack of space
 	unchecked                []string // those of served of which no check can run
+	blocked                  []string // only reads are served
 	down                     []string // failed, held or overdue
 	remote                   []string // those of down that the other site may have taken over
 	recovering               []string // those of down that are ready again
@@ -163,6 +170,8 @@ func tallyOf(s *api.Status) (t tally) {
 		case c == api.ClientsUnknown:
 			t.unknown = append(t.unknown, v.Name)
 			t.isolated = t.isolated || !s.Cluster.Quorum && v.State != api.StateAway && len(unreachableNodes(s, v)) > 0
+		case CommitsBlocked(v):
+			t.blocked = append(t.blocked, v.Name)
 		case v.Recovering:
 			t.down, t.recovering = append(t.down, v.Name), append(t.recovering, v.Name)
 		case InTransit(v):
@@ -177,7 +186,7 @@ func tallyOf(s *api.Status) (t tally) {
 func (t *tally) clients() api.Clients {
 	notServed := len(t.down) + len(t.starting)
 	switch {
-	case len(t.served) > 0 && notServed+len(t.unknown) > 0:
+	case len(t.blocked) > 0, len(t.served) > 0 && notServed+len(t.unknown) > 0:
 		return api.ClientsPartial
 	case len(t.served) > 0:
 		return api.ClientsServed
@@ -191,7 +200,7 @@ func (t *tally) clients() api.Clients {
 
 // impact says whether clients are served, the worst first.
 func (t *tally) impact() string {
-	running := len(t.served) + len(t.down) + len(t.starting) + len(t.unknown)
+	running := len(t.served) + len(t.blocked) + len(t.down) + len(t.starting) + len(t.unknown)
 	if running == 0 {
 		return "No service is running."
 	}
@@ -222,6 +231,7 @@ func (t *tally) impact() string {
 		out = append(out, "It is unknown whether "+services(t.unknown)+agree(t.unknown, " is", " are")+" serving clients.")
 	}
 	say(t.starting, "not serving clients yet.")
+	say(t.blocked, "answering reads, but commits are blocked.")
 	say(t.full, "running, but writes are failing.")
 	say(t.unchecked, "running, but no check confirms that clients are served.")
 	say(slices.DeleteFunc(slices.Clone(t.served), func(name string) bool { return slices.Contains(t.full, name) || slices.Contains(t.unchecked, name) }), "serving clients.")

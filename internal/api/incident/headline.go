@@ -40,7 +40,7 @@ func Headline(s *api.Status) api.Headline {
 	switch {
 	case len(s.Services) == 0 && (!s.Cluster.Quorum || s.Cluster.NotAdmitted != ""): // it may not have the spec yet
 		h.Clients, h.Impact = api.ClientsUnknown, "Whether clients are served is unknown."
-	case len(r.down) > 0:
+	case len(r.down)+len(r.blocked) > 0:
 		h.Level = api.LevelCrit
 	case h.Level == api.LevelWarn || h.Level == api.LevelCrit:
 	case len(r.unknown) > 0:
@@ -118,7 +118,7 @@ func (r *reading) notAdmitted() *api.Headline {
 // faults names all faults that persist. The first one determines the cause and the action.
 func (r *reading) faults() *api.Headline {
 	var h *api.Headline
-	for _, find := range []func() *api.Headline{r.lostNodes, r.lostSites, r.failedServices, r.ownerWithoutQuorum, r.fullVolumes, r.lostWitnesses, r.partition} {
+	for _, find := range []func() *api.Headline{r.lostNodes, r.lostSites, r.failedServices, r.ownerWithoutQuorum, r.fullVolumes, r.blockedCommits, r.lostWitnesses, r.partition} {
 		switch next := find(); {
 		case next == nil:
 		case h == nil:
@@ -133,7 +133,7 @@ func (r *reading) faults() *api.Headline {
 	if h == nil {
 		return nil
 	}
-	if worse := r.alarmOf(Standalone(r.Status), alarm.Crit); worse != nil && h.Level != api.LevelCrit && len(r.down)+len(r.starting) == 0 {
+	if worse := r.alarmOf(Standalone(r.Status), alarm.Crit); worse != nil && h.Level != api.LevelCrit && len(r.down)+len(r.blocked)+len(r.starting) == 0 {
 		worse.Title += " " + h.Title
 		h = worse
 	}
@@ -273,19 +273,6 @@ func (r *reading) ownerWithoutQuorum() *api.Headline {
 		}
 	}
 	return nil
-}
-
-func (r *reading) fullVolumes() *api.Headline {
-	if len(r.full) == 0 {
-		return nil
-	}
-	h := &api.Headline{Level: api.LevelCrit, Cause: api.CauseAlarm, Object: r.full[0], Title: services(r.full) + " ran out of disk space."}
-	for _, a := range r.Alarms {
-		if a.Code == alarm.DiskFull.Code && a.Object == h.Object {
-			h.Incident, h.Detail, h.Action = a.Incident, period(clip(a.Text)), instruction(a.Remedy)
-		}
-	}
-	return h
 }
 
 func (r *reading) lostWitnesses() *api.Headline {

@@ -108,6 +108,7 @@ type outage struct {
 	restartedAt time.Time // of its last restart in place
 	caughtUp    uint64    // the log has been searched for missed moves up to this epoch
 	restored    bool      // it was open when the daemon started, and the log has not been searched yet
+	blocked     bool      // see CommitsBlocked
 }
 
 func (o *outage) isOpen() bool { return o != nil && o.Until.IsZero() }
@@ -351,7 +352,7 @@ func compareBool(a, b bool) int {
 
 // summarize says what moved, for how long services were down, and what was lost.
 func (r *record) summarize(in *api.Incident) {
-	var moved, targets, down, unknown, recovered []string
+	var moved, targets, down, blocked, unknown, recovered []string
 	var longest *api.IncidentService
 	allKnown := true
 	for i := range in.Services {
@@ -359,10 +360,12 @@ func (r *record) summarize(in *api.Incident) {
 		if v.To != "" && v.To != v.From && !r.Services[i].Returned {
 			moved, targets = append(moved, v.Name), addOnce(targets, v.To)
 		}
-		switch v.Clients {
-		case api.ClientsDown:
+		switch {
+		case v.Clients == api.ClientsDown && r.Services[i].blocked:
+			blocked = append(blocked, v.Name)
+		case v.Clients == api.ClientsDown:
 			down = append(down, v.Name)
-		case api.ClientsUnknown:
+		case v.Clients == api.ClientsUnknown:
 			unknown = append(unknown, v.Name)
 		default:
 			recovered = append(recovered, v.Name)
@@ -371,7 +374,7 @@ func (r *record) summarize(in *api.Incident) {
 			longest = v
 		}
 	}
-	in.Affected, in.Down, in.LongestOutageMs = len(in.Services), len(down)+len(unknown), api.NotKnown
+	in.Affected, in.Down, in.LongestOutageMs = len(in.Services), len(down)+len(blocked)+len(unknown), api.NotKnown
 	if longest != nil && allKnown {
 		if slices.ContainsFunc(in.Services, func(v api.IncidentService) bool { return v.OutageBound == api.LowerBound }) { // that one may be the longest
 			longest = new(*longest)
@@ -395,6 +398,9 @@ func (r *record) summarize(in *api.Incident) {
 	}
 	if len(down) > 0 {
 		text = append(text, services(down)+agree(down, " is", " are")+" still down.")
+	}
+	if len(blocked) > 0 {
+		text = append(text, "Commits of "+services(blocked)+" are still blocked.")
 	}
 	if len(unknown) > 0 {
 		text = append(text, services(unknown)+" may be down.")

@@ -371,7 +371,7 @@ func (t *Tracker) observeServices(s *api.Status) {
 			if o.Clients = clients; v.Note != "" && !InTransit(v) && !o.Sites && k.latest.Cause != api.CauseSite {
 				o.Note = clip(v.Note)
 			}
-			if v.State == api.StateFailed {
+			if o.blocked = CommitsBlocked(v); v.State == api.StateFailed {
 				k.latest.blame(v.Active)
 			}
 		case !fine:
@@ -420,6 +420,8 @@ func (t *Tracker) attribute(s *api.Status, v *api.Service, k *known, clients api
 		}
 	case isUnreachable(s.Member(node)) && k.away.name == "": // otherwise it is arriving, and did not depend on its previous node here
 		r = t.persisting(api.CauseNode, node)
+	case CommitsBlocked(v) && len(unreachableNodes(s, v)) > 0:
+		r = t.persisting(api.CauseNode, unreachableNodes(s, v)[0])
 	case mayServeRemotely(v):
 		r = t.persisting(api.CauseSite, v.Remote.Site)
 	}
@@ -449,7 +451,7 @@ func (t *Tracker) attribute(s *api.Status, v *api.Service, k *known, clients api
 	if r.AtStart && r.Cause != api.CauseService && k.lastFine.IsZero() && clients == api.ClientsDown { // it was down when this daemon started
 		o.Bound = api.LowerBound
 	}
-	o.Epoch, o.Clients, o.Note = v.Epoch, clients, cmp.Or(clip(v.Note), o.Note)
+	o.Epoch, o.Clients, o.Note, o.blocked = v.Epoch, clients, cmp.Or(clip(v.Note), o.Note), CommitsBlocked(v)
 }
 
 // serviceIncident returns the incident for a service that failed on a reachable node.

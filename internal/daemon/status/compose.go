@@ -80,7 +80,10 @@ func (in *inputs) compose() (*api.Status, map[string]*outage) {
 	st.Cluster.UnreachableSites = in.unreachableSites
 	for i := range st.Services {
 		v := &st.Services[i]
-		in.addReplication(v, in.cluster.State().Compiled().Service(v.Name))
+		spec := in.cluster.State().Compiled().Service(v.Name)
+		in.addReplication(v, spec)
+		addWaitingCommits(v, spec, st.Cluster.Quorum)
+		addFailoverCost(v, spec)
 		in.addRecovery(v)
 		addFailedCheck(v, st.Alarms)
 		addChecksNotRun(v, st.Alarms, in.cluster.State(), in.cluster.Wall())

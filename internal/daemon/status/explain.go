@@ -188,6 +188,9 @@ func whyDegraded(st *api.Status, s *api.Service) string {
 	if slices.Contains(s.ProtectionReasons, api.ReasonDiskFull) {
 		text = "Writes are failing because a volume is full. " + text
 	}
+	if s.Replication != nil && s.Replication.Blocked {
+		text = "Commits are blocked, because mode strict needs a standby. " + text
+	}
 	var why []string
 	for _, m := range st.Members {
 		up := slices.ContainsFunc(m.Links, func(l api.Link) bool { return l.State == "up" })
