@@ -39,8 +39,8 @@ func allPrograms(s scripts) perProgram {
 	return perProgram{"postgres": s, "mariadb": s, "nginx": s, "redis": s}
 }
 
-func (m mishap) affects(program string) bool {
-	_, ok := m.each[program]
+func (m mishap) affects(p twinProgram) bool {
+	_, ok := m.each[p.kind()]
 	return ok || m.each == nil
 }
 

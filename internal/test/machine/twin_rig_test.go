@@ -26,6 +26,7 @@ import (
 // twinProgram is a program that runs both under hanode and on the twin.
 type twinProgram struct {
 	name, service string // of its example
+	replaces      string // another example of the same program; the two have the same mishaps, and cannot share a host
 	units         string // that Debian enables
 	pidFile       string
 	port          int
@@ -38,11 +39,13 @@ type twinProgram struct {
 	start     time.Duration // on the twin, including crash recovery
 }
 
+var twinPostgres = twinProgram{name: "postgres", service: "db", units: "postgresql postgresql@15-main", port: 5432, ask: askPostgres,
+	pidFile:   "/run/postgresql/15-main.pid",
+	configure: "echo 'host all all 10.0.0.0/8 trust' >>/etc/postgresql/15/main/pg_hba.conf",
+	populate:  "pg -c 'create table kept (n bigint)'"}
+
 var twinPrograms = []twinProgram{
-	{name: "postgres", service: "db", units: "postgresql postgresql@15-main", port: 5432, ask: askPostgres,
-		pidFile:   "/run/postgresql/15-main.pid",
-		configure: "echo 'host all all 10.0.0.0/8 trust' >>/etc/postgresql/15/main/pg_hba.conf",
-		populate:  "pg -c 'create table kept (n bigint)'"},
+	twinPostgres,
 	{name: "mariadb", service: "mariadb", units: "mariadb", port: 3306, ask: askMariaDB,
 		pidFile:  "/run/mysqld/mysqld.pid",
 		populate: "mariadb -e 'create database app; create table app.kept (n bigint); create user app; grant all on *.* to app'"},
@@ -56,6 +59,30 @@ var twinPrograms = []twinProgram{
 	{name: "redis", service: "redis", units: "redis-server", port: 6379, ask: askRedisWithPassword,
 		pidFile:   "/run/redis/redis-server.pid",
 		configure: "echo 'maxclients 100' >>/etc/redis/redis.conf"},
+	twinPostgres.withExample("postgres-replication"),
+}
+
+func (p twinProgram) withExample(name string) twinProgram {
+	p.name, p.replaces = name, p.name
+	return p
+}
+
+// kind is the key of the program's scripts in a mishap.
+func (p twinProgram) kind() string { return cmp.Or(p.replaces, p.name) }
+
+// rigsFor divides the named programs into the groups that share a rig.
+func rigsFor(names []string) [][]twinProgram {
+	groups := [][]twinProgram{nil}
+	for _, p := range twinPrograms {
+		switch {
+		case !slices.Contains(names, p.name):
+		case p.replaces == "":
+			groups[0] = append(groups[0], p)
+		default:
+			groups = append(groups, []twinProgram{p})
+		}
+	}
+	return groups
 }
 
 func askRedisWithPassword(d dialer, addr string, n int) error {
@@ -200,7 +227,7 @@ func (r *twinRig) bootVMs(t *testing.T, bin string, names []string) (hosts []*tw
 }
 
 // newTwinRig follows the examples that the hanode in bin prints, and returns when both sides serve.
-func newTwinRig(t *testing.T, l layout, bin string, programs []string) *twinRig {
+func newTwinRig(t *testing.T, l layout, bin string, programs []twinProgram) *twinRig {
 	r := &twinRig{}
 	boot, names := r.bootContainers, []string{"twin", "a", "b", "w"}
 	switch l {
@@ -214,7 +241,7 @@ func newTwinRig(t *testing.T, l layout, bin string, programs []string) *twinRig 
 	disable := "systemctl disable --now"
 	for i, p := range twinPrograms {
 		disable += " " + p.units
-		if slices.Contains(programs, p.name) {
+		if slices.ContainsFunc(programs, func(q twinProgram) bool { return q.name == p.name }) {
 			p.vip = strings.TrimRight(r.a.addr, "0123456789") + strconv.Itoa(51+i)
 			spec, err := exec.Command(bin+"/hanode", "spec", "example", p.name, "--vip", p.vip+"/24").Output()
 			require(t, err)

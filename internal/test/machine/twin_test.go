@@ -43,36 +43,43 @@ func TestTwin(t *testing.T) {
 		bin = Build(t)
 	}
 	var rows []string
-	for _, l := range layouts {
-		queue := slices.DeleteFunc(slices.Clone(mishaps), func(m mishap) bool {
-			return cmp.Or(m.layout, withWitness) != layout(l) || !slices.ContainsFunc(programs, m.affects) ||
-				!slices.Contains(names, l) && !slices.Contains(names, m.name)
-		})
-		// A rig that cannot be reset is replaced, as long as that makes progress.
-		for before := 0; len(queue) > 0 && len(queue) != before; {
-			before = len(queue)
-			t.Run(l, func(t *testing.T) {
-				r := newTwinRig(t, layout(l), bin, programs)
-				for len(queue) > 0 {
-					m := queue[0]
-					queue = queue[1:]
-					rows = append(rows, r.compare(t, m)...)
-					if err := r.reset(); err != nil {
-						rows = append(rows, unmeasured(m, "the rig could not be reset afterward"))
-						r.logCluster(t)
-						t.Fatalf("reset after %s: %v", m.name, err)
-					}
-				}
-			})
-		}
-		for _, m := range queue {
-			rows = append(rows, unmeasured(m, "not run"))
+	for _, group := range rigsFor(programs) {
+		for _, l := range layouts {
+			rows = append(rows, runMishaps(t, layout(l), bin, group, slices.DeleteFunc(slices.Clone(mishaps), func(m mishap) bool {
+				return cmp.Or(m.layout, withWitness) != layout(l) || !slices.ContainsFunc(group, m.affects) ||
+					!slices.Contains(names, l) && !slices.Contains(names, m.name)
+			}))...)
 		}
 	}
 	if len(rows) == 0 {
 		t.Fatal("none of the selected mishaps applies to the selected programs")
 	}
 	fmt.Printf("\n| Mishap | Program | Twin, s | hanode, s | Allowed, s | Result |\n| --- | --- | --- | --- | --- | --- |\n%s\n\n", strings.Join(rows, "\n"))
+}
+
+// runMishaps returns the rows of the table for programs that share a rig.
+func runMishaps(t *testing.T, l layout, bin string, programs []twinProgram, queue []mishap) (rows []string) {
+	// A rig that cannot be reset is replaced, as long as that makes progress.
+	for before := 0; len(queue) > 0 && len(queue) != before; {
+		before = len(queue)
+		t.Run(string(l), func(t *testing.T) {
+			r := newTwinRig(t, l, bin, programs)
+			for len(queue) > 0 {
+				m := queue[0]
+				queue = queue[1:]
+				rows = append(rows, r.compare(t, m)...)
+				if err := r.reset(); err != nil {
+					rows = append(rows, unmeasured(m, "the rig could not be reset afterward"))
+					r.logCluster(t)
+					t.Fatalf("reset after %s: %v", m.name, err)
+				}
+			}
+		})
+	}
+	for _, m := range queue {
+		rows = append(rows, unmeasured(m, "not run"))
+	}
+	return rows
 }
 
 func unmeasured(m mishap, why string) string {
@@ -125,7 +132,7 @@ func (c comparison) harm() string {
 // compare runs a mishap as a subtest. It returns a row for each program, with the worst occurrence.
 func (r *twinRig) compare(t *testing.T, m mishap) []string {
 	rows := []string{unmeasured(m, "the mishap could not be completed")}
-	programs := slices.DeleteFunc(slices.Clone(r.programs), func(p *twinProgram) bool { return !m.affects(p.name) })
+	programs := slices.DeleteFunc(slices.Clone(r.programs), func(p *twinProgram) bool { return !m.affects(*p) })
 	t.Run(m.name, func(t *testing.T) {
 		defer func() {
 			if t.Failed() {
@@ -234,7 +241,7 @@ func (r *twinRig) targets(m mishap, programs []*twinProgram) (all []target) {
 	}
 	for _, p := range programs {
 		for _, h := range r.hosts(m.on, p) {
-			all = append(all, target{m.each[p.name], h, p, p.pidOn(h)})
+			all = append(all, target{m.each[p.kind()], h, p, p.pidOn(h)})
 		}
 	}
 	return all
