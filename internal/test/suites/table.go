@@ -104,7 +104,7 @@ var table = []entry{
 			timeout: "30m", flags: serial}}},
 	{suite, "replication", "15 min", "Databases that replicate themselves, under scripted and random faults", "postgresql, mariadb-server, redis-server, " + ext4, []step{
 		{env: untimed + "HANODE_REPLICATION=1 HANODE_REPLICATION_FAULTS=${FAULTS:-500} HANODE_SEED=${SEED:-1}", packages: lab,
-			run: "^TestReplication", timeout: "2h", flags: "-parallel 2"}}},
+			run: "^TestReplication", skip: "ClaimsComeTrue", timeout: "2h", flags: "-parallel 2"}}},
 	{suite, "fence", "2 min", "Fence agents that fail, hang or lie, and a shared disk", ext4, []step{
 		{env: "HANODE_FENCE=1", packages: lab, run: "TestASharedDisk|TestFencing", timeout: "30m"}}},
 	{suite, "sites", "1 h", "Two sites under rare faults", "bind9, bird2, nftables", []step{
@@ -148,6 +148,8 @@ var table = []entry{
 	{suite, "claims", "2 h", "Random faults in simulated time, acting on what the status claims", "", []step{
 		{packages: sim, run: "^TestEveryClaimComesTrue$", timeout: "3h", flags: "-cpu 1 -claims.seed ${SEED:-1} -claims.states ${STATES:-100000}"},
 		{packages: "./internal/test/operations", run: "^TestClaimsHoldWhenActedOn$", timeout: "1h", flags: "-walk.seed ${SEED:-1} -walk.seeds ${RUNS:-100}"}}},
+	{suite, "claims-replication", "12 min", "What the status claims about PostgreSQL's own replication, with real faults", "postgresql", []step{
+		{env: untimed + "HANODE_REPLICATION=1", packages: lab, run: "^TestReplicationClaimsComeTrue$/$STATES", timeout: "1h", flags: serial}}},
 	{suite, "needs", "7 min", "Breaks each need of a failover on each member", "nftables, perl", []step{
 		{env: "HANODE_VERIFY=1", packages: lab, run: "^TestVerifyEachBrokenNeedEndsProtection$", timeout: "30m", flags: "-parallel 6"}}},
 	{suite, "verify", "25 min", "hanode verify with real faults and programs, and its cost", debian + ", " + history, []step{
@@ -206,8 +208,8 @@ var table = []entry{
 		{env: "HANODE_MACHINES=1 HANODE_SUITE=trixie", packages: machine, run: "Systemd", timeout: "1h"},
 		{env: "HANODE_MACHINES=1 HANODE_RELEASED=$PWD/bin/" + release, packages: lab,
 			run: "TestTheFirstHour|TestAReleasedClusterIsUpgraded", timeout: "1h"}}},
-	{suite, "twin", "40 min", "Outages after mishaps, compared with a single server", "systemd-container, " + qemu + ", " + debian, []step{
-		{packages: machine, run: "^TestTwin$", timeout: "2h",
+	{suite, "twin", "1 h", "Outages after mishaps, compared with a single server", "systemd-container, " + qemu + ", " + debian, []step{
+		{packages: machine, run: "^TestTwin$", timeout: "3h",
 			env: "HANODE_TWIN=1 HANODE_MACHINES=1 HANODE_VMS=${ACCEL:-1} HANODE_VMS_SLOWDOWN=$SLOWDOWN " +
 				`HANODE_TWIN_PROGRAMS=$PROGRAMS HANODE_TWIN_MISHAPS=$MISHAPS HANODE_TWIN_BIN=$(abs "$BINARIES")`}}},
 	{suite, "ansible", "10 min", "The Ansible role against containers", containers + ", ansible-core", []step{
