@@ -284,6 +284,15 @@ var dbReports = []dbReport{
 		},
 	},
 	{
+		address:   "https://github.com/patroni/patroni/issues/781",
+		situation: "The Unix socket is in the data directory, where pg_rewind finds it.",
+		settings:  "unix_socket_directories = '/tmp," + dbData + "'",
+		replay: func(r *reportBed) {
+			r.failOverDiverged()
+			r.rewinds("a")
+		},
+	},
+	{
 		address:   "https://github.com/patroni/patroni/issues/3685",
 		situation: "The role that rewinds the former primary may not list the primary's files.",
 		replay: func(r *reportBed) {
