@@ -52,7 +52,7 @@ func (n *Node) watchServices(ctx context.Context, st *api.Status) {
 		case cut != "":
 		case failed || incident.Overdue(sv) && sv.Active == self:
 			n.callDown(ctx, sv, clients, look)
-		case clients == api.ClientsDown:
+		case clients == api.ClientsDown && !incident.CommitsBlocked(sv): // that has its own alarm
 			n.keepDown(sv, look)
 		}
 		if s == nil || s.RunsEverywhere() {
