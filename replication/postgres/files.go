@@ -162,3 +162,15 @@ func rename(from, to string) error {
 	}
 	return errors.Join(smallfile.SyncDir(filepath.Dir(to)), smallfile.SyncDir(filepath.Dir(from)))
 }
+
+// ProbeDisk makes a small durable change on the file system of the WAL.
+func (d *Driver) ProbeDisk() error {
+	return d.asUser(func() error {
+		dir, err := os.OpenFile(filepath.Join(d.dataDir(), "pg_wal"), os.O_RDONLY|unix.O_DIRECTORY, 0)
+		if err != nil {
+			return err
+		}
+		defer dir.Close()
+		return errors.Join(unix.Futimes(int(dir.Fd()), nil), dir.Sync())
+	})
+}

@@ -3,7 +3,7 @@
 // It connects as the database's own user through the Unix socket, runs PostgreSQL's tools from the directory of the server's
 // program, and accesses files only with that user's permissions. Its settings are in postgresql.auto.conf.
 //
-// A Driver is not safe for concurrent use, except for Checkpoint.
+// A Driver is not safe for concurrent use, except for Checkpoint and ProbeDisk.
 package postgres
 
 import (

@@ -234,3 +234,15 @@ func (d *Driver) Divergent() (sets []native.Divergent, err error) {
 	}
 	return sets, err
 }
+
+// ProbeDisk makes a small durable change on the file system of the data directory.
+func (d *Driver) ProbeDisk() error {
+	return d.inParent(func(parent *os.Root, data, _ string) error {
+		f, err := parent.OpenFile(data+"/"+markerFile, os.O_RDONLY|unix.O_NONBLOCK, 0)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		return errors.Join(unix.Futimes(int(f.Fd()), nil), f.Sync())
+	})
+}

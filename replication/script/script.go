@@ -3,7 +3,7 @@
 // docs/guides/replication-scripts.md defines the actions of a script. The scripts for MariaDB and Redis are built in. A script knows only
 // its own server, so the drivers of two nodes ask each other for a native.Peer.
 //
-// A Driver is not safe for concurrent use, except for Checkpoint and Peer.
+// A Driver is not safe for concurrent use, except for Checkpoint, Peer and ProbeDisk.
 package script
 
 import (

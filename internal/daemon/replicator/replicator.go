@@ -27,6 +27,7 @@ type Driver interface {
 	Observe(context.Context) (native.Sample, error)
 	Format(native.Position) string
 	Checkpoint(context.Context) error
+	ProbeDisk() error // may be called at any time
 	Close()
 
 	Promote(ctx context.Context, standbys cluster.MemberSet) error
@@ -116,6 +117,7 @@ type Replicator struct {
 	replica   loss.Replica
 	freshness native.Freshness
 	counted   cluster.MemberSet
+	flushed   native.Position // of the primary's last sample; 0 on other nodes
 }
 
 // New reads the receipt, and starts nothing.
@@ -172,6 +174,7 @@ func (r *Replicator) Run(ctx context.Context) {
 		rt.Every(ctx, 2*time.Second, save)
 		save()
 	})
+	background.Go(func() { r.watchDisk(ctx) })
 	defer r.Driver.Close()
 	for next := time.NewTimer(0); ; {
 		select {
@@ -205,6 +208,7 @@ func (r *Replicator) step(ctx context.Context) (wait time.Duration) {
 		wait = r.follow(ctx, &f)
 	}
 	r.report(&f)
+	r.noteFlushed()
 	return wait
 }
 

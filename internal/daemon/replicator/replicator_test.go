@@ -120,3 +120,18 @@ func TestAStandbyStaysInSyncWhileThePrimaryIsDown(t *testing.T) {
 		}
 	})
 }
+
+func TestAStalledDiskIsReportedOnlyIfThePrimaryDoesNotAdvance(t *testing.T) {
+	withRig(t, cluster.ReplicationSync, func(r *rig) {
+		defer r.do(func() { r.a.stalled = false })
+		r.do(func() { r.a.stalled = true })
+		for range 20 {
+			r.do(func() { r.a.position++ })
+			time.Sleep(1500 * time.Millisecond)
+		}
+		if r.holds(func() bool { return r.a.hung }) {
+			r.Fatal("a disk that completes commits counts as hung")
+		}
+		r.await("the disk counts as hung", func() bool { return r.a.hung })
+	})
+}

@@ -45,6 +45,7 @@ type node struct {
 	position          int
 	waits             bool
 	diverged, refuses bool
+	stalled, hung     bool // its disk; hung is what the core was told
 	pending           string
 	ownState          cluster.ReplicaState
 	alarms            map[string]bool
@@ -91,11 +92,24 @@ func (r *rig) newNode(no cluster.MemberNo, mode, user string) *node {
 			err = errors.Join(err, json.Unmarshal(sent, &peer))
 			return peer, err
 		}})
-	n.Replicator = New(Config{Node: fmt.Sprint(no), ReceiptFile: filepath.Join(dir, "databases", "db.json"), Driver: driver, Runner: n, Log: slog.New(slog.DiscardHandler),
+	n.Replicator = New(Config{Node: fmt.Sprint(no), ReceiptFile: filepath.Join(dir, "databases", "db.json"), Driver: slowDisk{driver, n}, Runner: n, Log: slog.New(slog.DiscardHandler),
 		Step: n.playCore, ReportSeq: func() uint64 { return 1 }, Hosts: hosts, IsServed: func() bool { return true },
 		Raise: func(k *alarm.Kind, _ string, _ ...any) { r.do(func() { n.alarms[k.Code] = true }) },
 		Clear: func(k *alarm.Kind, _ string) { r.do(func() { delete(n.alarms, k.Code) }) }})
 	return n
+}
+
+// slowDisk delays the probes of a driver while its node is stalled.
+type slowDisk struct {
+	*script.Driver
+	n *node
+}
+
+func (d slowDisk) ProbeDisk() error {
+	for d.n.rig.holds(func() bool { return d.n.stalled }) {
+		time.Sleep(10 * time.Millisecond)
+	}
+	return d.Driver.ProbeDisk()
 }
 
 func (r *rig) must(err error) {
@@ -196,6 +210,8 @@ func (n *node) playCore(e decide.Event) {
 	switch e := e.(type) {
 	case decide.OwnReplica:
 		n.ownState = e.State
+	case decide.DiskFailed:
+		n.hung = e.Hung
 	case decide.Replica:
 		if e.Drop != "" && !r.noLog {
 			r.commit(r.facts.InSync.Without(e.Member))
