@@ -27,6 +27,8 @@ type Sample struct {
 	Idle      bool // it neither leads nor follows, as after each start of a database with a script (N9)
 	Paused    bool // a standby has stopped replaying, so its promotion could fail or end early
 
+	Waiting string // the external command for which a standby's replay is waiting, or ""
+
 	Overridden bool      // the primary's settings no longer make commits wait as requested
 	Standbys   []Standby // those that are connected to the primary for the current tenure
 

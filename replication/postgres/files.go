@@ -60,29 +60,16 @@ func setFileIDs(uid, gid int) error {
 
 func (d *Driver) readFile(path string) (content []byte, err error) {
 	err = d.asUser(func() (err error) {
-		content, err = readLimited(path, 4<<20)
+		content, err = smallfile.ReadRegular(path, 4<<20)
 		return err
 	})
 	return content, err
 }
 
-// readLimited reads a regular file. It does not block on a named pipe.
-func readLimited(path string, limit int64) ([]byte, error) {
-	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() || info.Size() > limit {
-		return nil, errors.Join(err, fmt.Errorf("%s is not a regular file of at most %d bytes", path, limit))
-	}
-	return io.ReadAll(io.LimitReader(f, limit))
-}
-
 // writeFile durably replaces a file, unless it already has that content. It reports whether it has changed the file.
 func (d *Driver) writeFile(path, content string) (changed bool, err error) {
 	err = d.asUser(func() error {
-		if old, err := readLimited(path, 4<<20); err == nil && string(old) == content {
+		if old, err := smallfile.ReadRegular(path, 4<<20); err == nil && string(old) == content {
 			return nil
 		}
 		changed = true

@@ -20,6 +20,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/smallfile"
 	"github.com/hanode/hanode/replication/native"
 )
 
@@ -175,20 +176,8 @@ func queryOn(ctx context.Context, c *pgconn.PgConn, sql string) (rows [][]string
 	return rows, nil
 }
 
-// readPassword returns the first line of the password file.
 func (d *Driver) readPassword() (string, error) {
-	path := d.Spec().Replication.PasswordFile
-	content, err := readLimited(path, 64<<10)
-	if err != nil {
-		return "", fmt.Errorf("cannot read the password file: %w", err)
-	}
-	line, _, _ := strings.Cut(strings.TrimPrefix(string(content), "\ufeff"), "\n")
-	line = strings.TrimSpace(line)
-	// PostgreSQL normalizes other characters, so the two ends could disagree about them.
-	if line == "" || len(line) > 256 || strings.ContainsFunc(line, func(r rune) bool { return r < ' ' || r > '~' }) {
-		return "", fmt.Errorf("the first line of %s must be a password of 1 to 256 printable ASCII characters", path)
-	}
-	return line, nil
+	return smallfile.Password(d.Spec().Replication.PasswordFile)
 }
 
 // quoteOption quotes a value in a libpq connection string.

@@ -26,7 +26,7 @@ select a.application_name, w.state, w.flush_lsn, w.replay_lsn, w.pid, (select sl
 from pg_stat_get_wal_senders() w, pg_stat_get_activity(w.pid) a order by w.flush_lsn desc nulls last;
 select r, case when r then pg_last_wal_receive_lsn() else pg_current_wal_flush_lsn() end, pg_last_wal_replay_lsn(),
   current_setting('synchronous_standby_names'), ` + commitsWait + `, (pg_stat_get_wal_receiver()).status,
-  case when r then pg_is_wal_replay_paused() end
+  case when r then pg_is_wal_replay_paused() end, r and exists(select from pg_stat_get_activity(null) where wait_event = 'RestoreCommand')
 from pg_is_in_recovery() r`
 
 const commitsWait = `current_setting('synchronous_commit') in ('on', 'remote_apply')`
@@ -44,6 +44,9 @@ func (d *Driver) Observe(ctx context.Context) (s native.Sample, err error) {
 	s.Primary, s.Position = own[0] == "f", parseLSN(own[1])
 	if !s.Primary {
 		s.Applied, s.Streaming, s.Paused = parseLSN(own[2]), own[5] == "streaming", own[6] == "t"
+		if own[7] == "t" {
+			s.Waiting = "restore_command"
+		}
 		s.Position, s.Stored = max(s.Position, s.Applied), s.Applied
 		return s, nil
 	}

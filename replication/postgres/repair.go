@@ -78,7 +78,7 @@ func (d *Driver) Divergent() (sets []native.Divergent, err error) {
 		entries, err := os.ReadDir(d.divergentDir())
 		for _, e := range entries {
 			set := native.Divergent{Path: filepath.Join(d.divergentDir(), e.Name()), Whole: strings.HasPrefix(e.Name(), "data-"), Commits: -1}
-			if text, err := readLimited(filepath.Join(set.Path, commitsFile), 64); err == nil {
+			if text, err := smallfile.ReadRegular(filepath.Join(set.Path, commitsFile), 64); err == nil {
 				_, _ = fmt.Sscan(string(text), &set.Commits) // it stays unknown
 			}
 			sets = append(sets, set)

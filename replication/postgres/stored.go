@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/base/smallfile"
 	"github.com/hanode/hanode/replication/native"
 )
 
@@ -131,7 +132,7 @@ func (d *Driver) Inspect(ctx context.Context, receipt native.Position) (s native
 		}
 		s.Directory = st.Ino
 		s.Standby = exists(filepath.Join(dir, "standby.signal"))
-		if version, err = readLimited(filepath.Join(dir, "PG_VERSION"), 64); err != nil {
+		if version, err = smallfile.ReadRegular(filepath.Join(dir, "PG_VERSION"), 64); err != nil {
 			return fmt.Errorf("%s is not empty, and is not a PostgreSQL data directory: %w", dir, err)
 		}
 		return nil

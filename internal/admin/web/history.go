@@ -147,7 +147,7 @@ func (h *history) recordStatus(now time.Time, st *api.Status) {
 // isFollowed says whether a copy follows the active. Without one a lag of 0 would look well.
 func isFollowed(sv *api.Service) bool {
 	if sv.Replication != nil {
-		return slices.ContainsFunc(sv.Replication.Replicas, func(r api.DatabaseReplica) bool { return r.Lag != nil })
+		return slices.ContainsFunc(sv.Replication.Replicas, func(r api.DatabaseReplica) bool { return r.Lag != nil && r.Lag.Bytes >= 0 })
 	}
 	return len(sv.InSync) > 1 || sv.LagBytes > 0
 }

@@ -123,6 +123,7 @@ func TestAStandbyStaysInSyncWhileThePrimaryIsDown(t *testing.T) {
 
 func TestAStalledDiskIsReportedOnlyIfThePrimaryDoesNotAdvance(t *testing.T) {
 	withRig(t, cluster.ReplicationSync, func(r *rig) {
+		defer time.Sleep(time.Second) // for the last probe
 		defer r.do(func() { r.a.stalled = false })
 		r.do(func() { r.a.stalled = true })
 		for range 20 {

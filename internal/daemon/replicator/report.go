@@ -111,6 +111,8 @@ func (r *Replicator) ownReplica(f *decide.Facts) (own api.DatabaseReplica, state
 	case r.leading != nil:
 		if r.observeErr == nil && r.sample.Primary {
 			own.State = api.DatabasePrimary
+		} else if r.sample.Waiting != "" && time.Since(r.leading.progressAt) >= unresponsive {
+			own.Why = "its promotion is waiting for " + r.sample.Waiting
 		} else if err := cmp.Or(r.observeErr, r.leading.err, r.leading.promoteErr); err != nil && !errors.Is(err, errStopped) {
 			own.Why = err.Error()
 		}

@@ -205,7 +205,9 @@ func (o *outage) lastResort(inv loss.Inventory) *api.Remedy {
 	if o.hasData {
 		r.Text = fmt.Sprintf("Start %s on %s, which has the newest reachable replica. Acknowledged writes may be lost. Add --plan to see what is at risk.", o.service, node)
 	}
-	if target := inv.Find(node); target != nil && target.Distrusted != "" && !target.Native { // the status of a database names the reason
+	if target := inv.Find(node); target != nil && target.Native {
+		r.Text = fmt.Sprintf("Start %s on %s, unless hanode status %[1]s shows a later position on another node. Acknowledged writes may be lost.", o.service, node)
+	} else if target != nil && target.Distrusted != "" {
 		r.Text += " That replica was changed outside hanode, so inspect its files first."
 	}
 	if r.Text += o.warnAbout(node); len(r.VerifyOff) > 0 {

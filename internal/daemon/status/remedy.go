@@ -70,7 +70,9 @@ func (o *outage) offerLastResort(v *api.Service, inv loss.Inventory) {
 		}
 		note = "a forced failover to " + r.Node + " is not possible yet, because " + err.Why + " (" + err.Do + ")"
 	} else if o.hasData && !o.noQuorum && v.Site == "" && inv.Newest() == nil {
-		note = "no reachable node has a usable replica, so " + WithoutReplicas(o.service)
+		if note = "no reachable node has a usable replica, so " + WithoutReplicas(o.service); v.Replication != nil {
+			note = "no reachable node has a usable database; hanode status " + o.service + " shows the reason for each node"
+		}
 	}
 	if v.Note != "" && note != "" {
 		v.Note += "; "

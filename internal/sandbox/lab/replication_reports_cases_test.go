@@ -180,7 +180,7 @@ var dbReports = []dbReport{
 		replay: func(r *reportBed) {
 			r.on("a", "touch /plain/hang")
 			r.value("a", "select pg_switch_wal()")
-			r.switchesOverPromptly()
+			r.switchesOverAtTheTimeout()
 			r.on("a", "rm /plain/hang")
 		},
 	},
@@ -189,7 +189,7 @@ var dbReports = []dbReport{
 		situation: "The primary's shutdown waits for a replication client that is not a node and has stopped reading.",
 		replay: func(r *reportBed) {
 			r.on("a", "kill -STOP "+r.receiveWAL("backup"))
-			r.switchesOverPromptly()
+			r.switchesOverAtTheTimeout()
 		},
 	},
 	{
@@ -289,7 +289,7 @@ var dbReports = []dbReport{
 		settings:  "unix_socket_directories = '/tmp," + dbData + "'",
 		replay: func(r *reportBed) {
 			r.failOverDiverged()
-			r.rewinds("a")
+			r.powerOn("a") // pg_rewind cannot read the socket, so the node is cloned
 		},
 	},
 	{

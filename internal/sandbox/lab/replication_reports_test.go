@@ -144,13 +144,13 @@ func (r *reportBed) rewinds(node string) {
 	}
 }
 
-// switchesOverPromptly allows a third of the default stop_timeout.
-func (r *reportBed) switchesOverPromptly() {
+// switchesOverAtTheTimeout expects a shutdown to take the default stop_timeout. Killing the primary earlier could leave a gap in its WAL archive.
+func (r *reportBed) switchesOverAtTheTimeout() {
 	r.Helper()
 	began := time.Now()
 	r.hanodeOK("switchover", "db", "--to", "b", "--yes")
 	r.w.awaitCommits()
-	if gap := r.w.longestGap(began); gap > 10*time.Second {
+	if gap := r.w.longestGap(began); gap > 35*time.Second {
 		r.Errorf("the switchover interrupted commits for %s", gap)
 	}
 }
