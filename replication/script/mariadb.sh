@@ -119,7 +119,8 @@ clone)
 	[[ -z $floats ]] || fail 1 "a clone would round the FLOAT column $floats; change all FLOAT columns to DOUBLE, or keep MariaDB on a volume"
 	# A view whose table is gone cannot be created, and would end the dump.
 	mapfile -t invalid < <(on_primary --raw -e "SELECT CONCAT('--ignore-table=', table_schema, '.', table_name)
-		FROM information_schema.tables WHERE table_type = 'VIEW' AND table_comment LIKE '%references invalid%'")
+		FROM information_schema.views WHERE security_type = 'DEFINER' AND table_schema <> 'sys'
+		AND (table_schema, table_name) NOT IN (SELECT table_schema, table_name FROM information_schema.columns)")
 
 	# A temporary server in the new directory loads a dump. hanode kills it if this script fails.
 	options=(--datadir="$3" --skip-log-bin --skip-log-slave-updates --expire-logs-days=0 --innodb-flush-log-at-trx-commit=0)

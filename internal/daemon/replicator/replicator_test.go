@@ -69,9 +69,18 @@ func TestADrainEndsOnlyWhenTheStandbyHasEverything(t *testing.T) {
 
 func TestAFormerPrimaryThatCannotFollowIsSavedAndCloned(t *testing.T) {
 	withRig(t, cluster.ReplicationSync, func(r *rig) {
-		r.do(func() { r.a.diverged = true })
+		r.do(func() { r.a.diverged, r.a.noClone = true, true })
 		r.must(r.grant(r.b))
 		r.a.start()
+		alarmed := func() bool { return r.a.alarms[alarm.ReplicationFailed.Code] }
+		r.await("a reports the failed clone", alarmed)
+		for range 300 {
+			if time.Sleep(100 * time.Millisecond); !r.holds(alarmed) {
+				r.Fatal("another attempt has ended the alarm")
+			}
+		}
+		r.do(func() { r.a.noClone = false })
+		time.Sleep(time.Minute)
 		r.await("a is in sync, and reports its saved data", func() bool { return r.inSync() && r.a.alarms[alarm.Divergent.Code] })
 		_, err := os.Stat(r.a.Status().Divergent[0].Path + "/table")
 		r.must(err)

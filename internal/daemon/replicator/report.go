@@ -171,6 +171,8 @@ func (r *Replicator) raiseAlarms(f *decide.Facts, status *api.Replication) {
 	own := status.Replicas[0]
 	problem := own.Why
 	switch {
+	case problem == "" && r.repairErr != nil && !r.sample.Streaming:
+		problem = r.repairErr.Error()
 	case r.leading != nil && r.leading.err != nil && own.State == api.DatabasePrimary:
 		problem = r.leading.err.Error()
 	case r.leading != nil && errors.Is(r.observeErr, native.ErrRefused):

@@ -45,6 +45,7 @@ type node struct {
 	position          int
 	waits             bool
 	diverged, refuses bool
+	noClone           bool
 	stalled, hung     bool // its disk; hung is what the core was told
 	pending           string
 	ownState          cluster.ReplicaState
@@ -232,6 +233,8 @@ func (n *node) runScript(_ context.Context, action string, argv, _ []string) ([]
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
+	case action == "clone" && n.noClone:
+		return []byte("no space"), 1, nil
 	case action == "clone":
 		n.diverged = false
 	case n.state == "":

@@ -31,6 +31,7 @@ type following struct {
 // retry remembers why the last attempt to follow has failed.
 type retry struct {
 	rejoinErr error
+	repairErr error         // of the last repair; its alarm lasts through the next attempt
 	pause     time.Duration // after a failed repair
 	notBefore time.Time
 }
@@ -191,7 +192,7 @@ func (r *Replicator) repairing(ctx context.Context, f *decide.Facts, state strin
 	r.rejoinErr = nil
 	r.report(f)
 	err := repair()
-	if err != nil {
+	if r.repairErr = err; err != nil {
 		r.Log.Warn("cannot repair the database", "err", err)
 		r.pause = min(max(2*r.pause, 2*time.Second), time.Minute)
 		r.notBefore = time.Now().Add(r.pause)
