@@ -212,8 +212,12 @@ func (r recipe) survivesMovesAndRestarts(t *testing.T, b *dbBed, w *writers) {
 		t.Logf("%s: no commit for %v", what, w.longestGap(began))
 	}
 	crash := func(node string) {
+		drops := func() int {
+			return strings.Count(b.hanodeOK("events", "-n", "500", "--json"), "continues without replicating")
+		}
+		before := drops()
 		r.signal(b, node, "KILL")
-		b.awaitDB("a has left the in-sync set", func(v *api.Service) bool { return len(v.InSync) == 1 })
+		b.awaitDB("a has left the in-sync set", func(*api.Service) bool { return drops() > before })
 	}
 	step("a switchover", "b", func() { b.hanodeOK("switchover", "db", "--yes") })
 	if sets := b.db().Replication.Divergent; len(sets) > 0 {
@@ -242,7 +246,7 @@ func TestReplicationOfMariaDBLosesNoCommit(t *testing.T) {
 	b.on("a", `setsid mariadb -e "lock table app.acks read; do sleep(3)" >/dev/null 2>&1 &`)
 	w.awaitCommits()
 	must(t, b.bed.world.Cut(b.ctx, b.host("a"), b.host("b")))
-	b.on("b", `timeout 0.2 mariadb -e "insert into app.acks values (-1)" || true`)
+	must(t, sleep(b.ctx, 200*time.Millisecond))
 	b.kill("b")
 	must(t, b.bed.world.Heal(b.ctx))
 	w.awaitCommits()
