@@ -11,6 +11,7 @@ SET GLOBAL server_id = $((4800 + HANODE_NODE_NUMBER)), gtid_strict_mode = ON, sy
 # With AFTER_SYNC, one session waits for a group of commits, and killing that session acknowledges the others.
 semi_sync="rpl_semi_sync_master_timeout = 4294967295000, rpl_semi_sync_master_wait_no_slave = ON, rpl_semi_sync_master_wait_point = AFTER_COMMIT"
 password="'${HANODE_PASSWORD//\'/\'\'}'"
+no_filters="a filter would keep commits from the standby; remove binlog_do_db, binlog_ignore_db and all replicate_ filters from both nodes"
 
 on_primary() { MYSQL_PWD=$HANODE_PASSWORD sql --protocol=tcp --host="$primary" --port="$HANODE_PORT" --user=hanode_replication --connect-timeout=2 -N "$@"; }
 
@@ -31,7 +32,7 @@ merge() {
 # read_status fills the array s with the columns of three results. An error message can contain any text of a query, so --batch must escape it.
 read_status() {
 	local text header row names values i
-	text=$(sql 2>&1 -e "SELECT @@read_only read_only, @@gtid_binlog_pos logged, @@gtid_slave_pos replayed, @@log_bin AND @@log_slave_updates logs,
+	text=$(sql 2>&1 -e "SELECT @@read_only read_only, @@datadir datadir, @@gtid_binlog_pos logged, @@gtid_slave_pos replayed, @@log_bin AND @@log_slave_updates logs,
 		CONCAT(@@replicate_do_db, @@replicate_do_table, @@replicate_ignore_db, @@replicate_ignore_table, @@replicate_wild_do_table, @@replicate_wild_ignore_table) filters;
 		SHOW SLAVE STATUS; SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_master%'") || fail "$([[ $text == *'ERROR 20'* ]] && echo 1 || echo 3)" "$text"
 	declare -gA s=()
@@ -49,6 +50,7 @@ read_status() {
 	position=$sum
 	merge "${s[replayed]}" "${s[logged]}"
 	applied=$sum
+	filtered=${s[datadir]}/hanode-filtered # exists if a filter may have kept commits from this standby
 }
 
 case $1 in
@@ -59,9 +61,11 @@ status)
 	[[ ${s[Rpl_semi_sync_master_wait_sessions]} == 0 ]] || pending=${s[Rpl_semi_sync_master_yes_tx]}
 	if [[ ${s[read_only]} == @(0|OFF) ]]; then
 		state=primary position=$applied
+	elif [[ -e $filtered ]]; then
+		state=broken why="a replication filter may have kept commits from this standby"
 	elif [[ ${s[Last_IO_Errno]:-} == 1236 || ${s[Slave_SQL_Running]:-} == No && ${s[Last_SQL_Errno]} != 0 ]]; then
 		state=broken
-	elif [[ ${s[Slave_SQL_Running]:-} != Yes ]]; then
+	elif [[ ${s[Slave_SQL_Running]:-} != Yes || -n ${s[filters]} ]]; then
 		state=idle
 	elif [[ ${s[Slave_IO_Running]} == Yes ]]; then
 		state=streaming
@@ -73,7 +77,12 @@ follow)
 	sql -e "STOP SLAVE"
 	read_status
 	log=$(on_primary -e "SHOW MASTER STATUS")
-	[[ -z ${s[filters]} && $log == *$'\t\t' ]] || fail 1 "a filter would keep commits from the standby; remove binlog_do_db, binlog_ignore_db and all replicate_ filters from both nodes"
+	if [[ -n ${s[filters]} || $log != *$'\t\t' ]]; then
+		touch "$filtered"
+		sync "${s[datadir]}"
+		fail 1 "$no_filters"
+	fi
+	[[ ! -e $filtered ]] || exit 0 # the state broken leads to a clone
 	sql <<-END
 		$settings
 		RESET SLAVE ALL;
@@ -98,6 +107,7 @@ promote)
 	elif [[ $2 != @(idle|broken) ]]; then
 		fail 1 "the standby has stopped replaying"
 	fi
+	rm -f "$filtered"
 	# The server is writable before it stops being a standby, because it would otherwise report the state idle.
 	sql <<-END
 		$settings
@@ -114,6 +124,8 @@ wait | block)
 	;;
 clone)
 	primary=$2
+	log=$(on_primary -e "SHOW MASTER STATUS")
+	[[ $log == *$'\t\t' ]] || fail 1 "$no_filters"
 	floats=$(on_primary -e "SELECT CONCAT_WS('.', table_schema, table_name, column_name) FROM information_schema.columns c JOIN information_schema.tables USING (table_schema, table_name)
 		WHERE data_type = 'float' AND numeric_scale IS NULL AND table_type <> 'VIEW' AND table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema') LIMIT 1")
 	[[ -z $floats ]] || fail 1 "a clone would round the FLOAT column $floats; change all FLOAT columns to DOUBLE, or keep MariaDB on a volume"

@@ -34,10 +34,12 @@ type serving struct {
 
 type answer struct {
 	native.Peer
-	at       time.Time // when the question was sent that Peer answers
-	askedAt  time.Time
-	askedFor native.Position // of the primary
-	pending  bool
+	plausible bool // since it began to follow, a later sample of the primary has included its position
+	arrivedAt time.Time
+	at        time.Time // when the question was sent that Peer answers
+	askedAt   time.Time
+	askedFor  native.Position // of the primary
+	pending   bool
 }
 
 // observePrimary adds the standbys to a sample, and asks them again.
@@ -57,12 +59,14 @@ func (d *Driver) observePrimary(ctx context.Context, s status, out *native.Sampl
 	defer d.asking.Unlock()
 	for _, n := range d.standbys.List() {
 		a := &d.answers[n]
-		switch {
-		case time.Since(a.at) > answerValid:
-		case a.Restarted:
+		follows, older := a.Follows != "" && a.Follows == d.own.Run, a.arrivedAt.Before(s.at)
+		ahead := follows && older && a.Position > s.position // so its position is from another history
+		if a.plausible = follows && !ahead && (a.plausible || older); time.Since(a.at) > answerValid {
+			a.plausible = false
+		} else if a.Restarted || ahead {
 			out.Lost = out.Lost.With(n)
-		case a.Follows != "" && a.Follows == d.own.Run:
-			out.Standbys = append(out.Standbys, native.Standby{Member: n, Position: a.Position, Applied: a.Applied, Streaming: true})
+		} else if a.plausible {
+			out.Standbys = append(out.Standbys, native.Standby{Member: n, Position: min(a.Position, s.position), Applied: min(a.Applied, s.position), Streaming: true})
 		}
 		if !a.pending && (time.Since(a.askedAt) >= statusEvery || a.askedAt.Before(d.waitsAt) || s.position > a.askedFor) {
 			a.pending, a.askedAt, a.askedFor = true, time.Now(), s.position
@@ -86,7 +90,7 @@ func (d *Driver) ask(ctx context.Context, n cluster.MemberNo) {
 	defer d.asking.Unlock()
 	a := &d.answers[n]
 	if a.pending = false; err == nil {
-		a.Peer, a.at = p, a.askedAt
+		a.Peer, a.at, a.arrivedAt = p, a.askedAt, time.Now()
 	}
 }
 

@@ -36,6 +36,7 @@ follow)
 	cli client unpause
 	cli config set replica-read-only yes repl-diskless-load disabled
 	cli replicaof "$2" "$HANODE_PORT"
+	cli client kill type master # a connection to an earlier run of that node can look alive for a minute
 	;;
 promote)
 	# Without a backlog, the position would not advance.

@@ -84,6 +84,7 @@ type status struct {
 	waits             string          // yes, no; "": not reported
 	pending           string          // not empty while commits are waiting; it changes when one returns
 	why               string
+	at                time.Time // when the script was started
 }
 
 func (s status) idle() bool { return s.state == stateIdle || s.state == stateBroken }
@@ -99,7 +100,8 @@ func parseStatus(output string) (s status, err error) {
 	}
 	position, err := strconv.ParseUint(values["position"], 10, 62)
 	applied, err2 := strconv.ParseUint(cmp.Or(values["applied"], values["position"]), 10, 62)
-	s = status{values["state"], native.Position(max(position, applied) + 1), native.Position(applied + 1), values["waits"], values["pending"], lastLines(why)}
+	s = status{state: values["state"], position: native.Position(max(position, applied) + 1), applied: native.Position(applied + 1),
+		waits: values["waits"], pending: values["pending"], why: lastLines(why)}
 	switch s.state {
 	case stateIdle, statePrimary, stateStreaming, stateConnecting, stateBroken:
 		if err == nil && err2 == nil && (s.waits == "" || s.waits == "yes" || s.waits == "no") {
@@ -173,6 +175,7 @@ func (d *Driver) status(ctx context.Context, maxAge time.Duration) (status, erro
 			s, d.lastErr = parseStatus(output)
 		}
 		if d.lastAt = time.Now(); d.lastErr == nil {
+			s.at = began
 			d.last, d.lastAt = s, began
 		}
 	}

@@ -93,7 +93,7 @@ func TestTheStatusOfAScriptIsReadOrRefused(t *testing.T) {
 	for output, want := range map[string]status{
 		"state=idle position=0":                                  {state: stateIdle, position: 1, applied: 1},
 		"a warning\r\nstate=streaming  applied=3 position=5\r\n": {state: stateStreaming, position: 6, applied: 4},
-		"state=broken position=5 waits=no new=1\nno\nlog\n":      {stateBroken, 6, 6, "no", "", "no; log"},
+		"state=broken position=5 waits=no new=1\nno\nlog\n":      {state: stateBroken, position: 6, applied: 6, waits: "no", why: "no; log"},
 
 		"": {}, "state=idle": {}, "state=master position=1": {}, "state=idle position=-1": {}, "state=idle position=0/16B3748": {},
 		"state=primary position=1 waits=ON": {}, "state=idle position=18446744073709551615": {},

@@ -145,3 +145,19 @@ func TestAStalledDiskIsReportedOnlyIfThePrimaryDoesNotAdvance(t *testing.T) {
 		r.await("the disk counts as hung", func() bool { return r.a.hung })
 	})
 }
+
+func TestAStandbyWithThePositionOfAnEarlierRunDoesNotJoin(t *testing.T) {
+	withRig(t, cluster.ReplicationAsync, func(r *rig) {
+		r.do(func() { r.a.position = 1000 })
+		r.await("b has caught up", func() bool { return r.b.position == 1000 })
+		r.do(func() { r.frozen, r.a.position = true, 0; r.a.restart() })
+		r.await("b has left", func() bool { return !r.inSync() })
+		for range 300 {
+			if time.Sleep(100 * time.Millisecond); r.holds(r.inSync) {
+				r.Fatal("b has joined")
+			}
+		}
+		r.do(func() { r.frozen = false })
+		r.await("b is in sync", r.inSync)
+	})
+}

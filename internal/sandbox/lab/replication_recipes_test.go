@@ -335,7 +335,7 @@ logged: x[\$(touch /tmp/injected)]
 	b.on("b", `mariadb -e "stop slave; set global replicate_ignore_db = 'app'"`)
 	b.awaitAlarm("replication-failed", "a filter would keep commits from the standby")
 	b.on("b", `mariadb -e "set global replicate_ignore_db = ''"`)
-	b.awaitInSync()
+	repaired(3)
 
 	b.on("b", `setsid mariadb -e "lock table app.acks read; do sleep(600)" >/dev/null 2>&1 &`) // it must not delay the promotion
 	w.awaitCommits()
@@ -379,4 +379,28 @@ func TestReplicationOfRedisBoundsTheLoss(t *testing.T) {
 	w.awaitCommits()
 	b.awaitInSync()
 	t.Logf("%d writes were lost", w.lostBetween(began.Add(-4*time.Second), began.Add(time.Second)))
+}
+
+func TestReplicationOfRedisMeasuresLagAfterAPowerLossOfThePrimary(t *testing.T) {
+	longReplicationTest(t)
+	b, w := redisRecipe.start(t, `max_lag = "1s"`, "a", "b")
+	blackhole := "ip rule add to " + b.member("b").address + " ipproto tcp sport 6379 blackhole"
+	w.awaitCommits()
+	b.on("a", blackhole) // b's connection then outlives a's reboot
+	b.awaitDropped("b")
+	w.stop()
+	b.kill("a")
+	b.powerOn("a")
+	b.awaitActive("a")
+	b.awaitInSync()
+	b.on("a", blackhole)
+	c, err := connectRedis(b, jobVIP)
+	must(t, err)
+	defer c.Close()
+	_, err = c.insert(-1)
+	must(t, err)
+	began := time.Now()
+	if b.awaitDropped("b"); time.Since(began) > 4*time.Second {
+		t.Errorf("b stayed in sync for %v without the write", time.Since(began))
+	}
 }
