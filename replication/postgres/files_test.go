@@ -1,7 +1,9 @@
 package postgres
 
 import (
+	"errors"
 	"os"
+	"os/user"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -46,5 +48,25 @@ func TestFilesAreWrittenWithThePermissionsOfTheDatabase(t *testing.T) {
 	}
 	if _, err := driverIn(dir, "root").configure(setting{"fsync", "on"}); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestASavedDirectoryHasNoStaleLockFile(t *testing.T) {
+	self, err := user.Current()
+	if err != nil {
+		t.Fatal(err)
+	}
+	d := driverIn(filepath.Join(t.TempDir(), "data"), self.Username)
+	for dir, file := range map[string]string{d.dataDir(): "postmaster.pid", filepath.Join(d.workDir(), "clone"): "PG_VERSION"} {
+		if err := errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(filepath.Join(dir, file), []byte("1\n"), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := errors.Join(d.makeWorkDir(), d.Install(true)); err != nil {
+		t.Fatal(err)
+	}
+	saved, err := d.Divergent()
+	if err != nil || len(saved) != 1 || exists(filepath.Join(saved[0].Path, "postmaster.pid")) {
+		t.Errorf("want one directory without postmaster.pid, got %v, %v", saved, err)
 	}
 }

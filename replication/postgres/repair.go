@@ -186,6 +186,9 @@ func (d *Driver) Clone(ctx context.Context, hosts []string) error {
 func (d *Driver) Install(keep bool) error {
 	d.Close()
 	d.gapSince = time.Time{}
+	if err := d.removeStaleLock(); err != nil { // an operator may start a server on the saved directory
+		return err
+	}
 	return d.asUser(func() error {
 		old := filepath.Join(d.workDir(), "replaced")
 		// After an interrupted attempt, an operator may have reused the WAL directory that old links to.

@@ -181,10 +181,8 @@ func (d *Driver) Prepare(primary bool, w native.Waits) error {
 			return err
 		}
 	}
-	if d.postmaster() == "" {
-		if err := d.asUser(func() error { return os.Remove(filepath.Join(d.dataDir(), "postmaster.pid")) }); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return err
-		}
+	if err := d.removeStaleLock(); err != nil {
+		return err
 	}
 	_, err := d.configure(
 		setting{"synchronous_standby_names", d.accepted[0]}, setting{"hanode.tenure", "0"},
@@ -196,6 +194,17 @@ func (d *Driver) Prepare(primary bool, w native.Waits) error {
 		setting{"max_slot_wal_keep_size", fmt.Sprintf("%dMB", d.Spec().Replication.MaxRetainedWAL>>20)},
 		setting{"wal_retrieve_retry_interval", "500ms"}, setting{"wal_receiver_status_interval", "1s"}, setting{"wal_receiver_timeout", "10s"})
 	return err
+}
+
+// removeStaleLock removes the postmaster.pid that a crash has left. No server starts while another process of its user has that PID.
+func (d *Driver) removeStaleLock() error {
+	if d.postmaster() != "" {
+		return nil
+	}
+	if err := d.asUser(func() error { return os.Remove(filepath.Join(d.dataDir(), "postmaster.pid")) }); !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 func slotName(n cluster.MemberNo) string { return fmt.Sprintf("hanode_node%d", n) }

@@ -229,10 +229,22 @@ func (b *dbBed) kill(node string) { must(b.T, b.bed.world.Host(b.host(node)).Die
 
 func (b *dbBed) powerOn(node string) {
 	b.Helper()
+	b.powerOnAfter(node, "")
+}
+
+// powerOnAfter runs a script between the boot of a node and the start of hanode.
+func (b *dbBed) powerOnAfter(node, script string) {
+	b.Helper()
 	must(b.T, b.bed.world.Host(b.host(node)).Start(b.ctx))
 	must(b.T, b.boot(b.ctx, b.member(node)))
+	if script != "" {
+		b.on(node, script)
+	}
 	must(b.T, b.run(b.ctx, b.member(node)))
 }
+
+// reusePostmasterPID gives the PID in postmaster.pid to another process of the database's user.
+var reusePostmasterPID = asPostgres("sleep 600 >/dev/null 2>&1 &") + ` sed -i "1s/.*/$!/" ` + dbData + "/postmaster.pid"
 
 // signalDB sends a signal to the processes of PostgreSQL whose command line matches a pattern.
 func (b *dbBed) signalDB(node, signal, pattern string) {

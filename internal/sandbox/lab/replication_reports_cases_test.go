@@ -269,7 +269,7 @@ var dbReports = []dbReport{
 		replay: func(r *reportBed) {
 			r.kill("b")
 			r.awaitDropped("b")
-			r.powerOnAfter("b", asPostgres("sleep 600 >/dev/null 2>&1 &")+" sed -i \"1s/.*/$!/\" "+dbData+"/postmaster.pid")
+			r.powerOnAfter("b", reusePostmasterPID)
 		},
 	},
 	{

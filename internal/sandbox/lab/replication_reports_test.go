@@ -114,15 +114,6 @@ func (r *reportBed) signalPostmaster(node, signal string) {
 	r.on(node, "kill -"+signal+" $(head -1 "+dbData+"/postmaster.pid)")
 }
 
-// powerOnAfter runs a script between the boot of a node and the start of hanode.
-func (r *reportBed) powerOnAfter(node, script string) {
-	r.Helper()
-	must(r.T, r.bed.world.Host(r.host(node)).Start(r.ctx))
-	must(r.T, r.boot(r.ctx, r.member(node)))
-	r.on(node, script)
-	must(r.T, r.run(r.ctx, r.member(node)))
-}
-
 // failOverDiverged switches a off while it has a commit that b has not received.
 func (r *reportBed) failOverDiverged() {
 	r.Helper()

@@ -107,7 +107,7 @@ func TestReplicationPromotesAnOutdatedStandbyOnlyByForce(t *testing.T) {
 	}
 	b.hanodeOK("force", "db", "--to", "b", "--accept-loss", "--i-have-verified-off", "a", "--yes")
 	w.awaitCommits()
-	b.powerOn("a")
+	b.powerOnAfter("a", reusePostmasterPID)
 	b.awaitInSync()
 	v := b.awaitDB("a's data is listed", func(v *api.Service) bool { return len(v.Replication.Divergent) == 1 })
 	kept := v.Replication.Divergent[0].Path
