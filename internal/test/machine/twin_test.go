@@ -170,7 +170,8 @@ func (r *twinRig) compare(t *testing.T, m mishap) []string {
 			case c.harm() != "":
 				result = "FAILED: " + c.harm()
 				t.Fail()
-			case m.failsOver && c.hanode.outage >= m.lasts:
+			// A pinned service moves only after its processes have exited, and the kernel keeps one that waits for a plain disk.
+			case m.failsOver && c.hanode.outage >= m.lasts && (m.layout != twoNodes || p.replaces == ""):
 				result = "FAILED: no failover"
 				t.Fail()
 			case m.on&theTwin == 0 && m.then == nil && c.twin.outage > twinMargin:
