@@ -29,15 +29,16 @@ merge() {
 	for gtid in "${last[@]}"; do sum=$((sum + ${gtid##*-})); done
 }
 
-# read_status fills the array s with the columns of three results. An error message can contain any text of a query, so --batch must escape it.
+# read_status fills the array s with the columns of its results. An error message can contain any text of a query, so --batch must escape it.
 read_status() {
 	local text header row names values i
 	text=$(sql 2>&1 -e "SELECT @@read_only read_only, @@datadir datadir, @@gtid_binlog_pos logged, @@gtid_slave_pos replayed, @@log_bin AND @@log_slave_updates logs,
 		CONCAT(@@replicate_do_db, @@replicate_do_table, @@replicate_ignore_db, @@replicate_ignore_table, @@replicate_wild_do_table, @@replicate_wild_ignore_table) filters;
-		SHOW SLAVE STATUS; SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_master%'") || fail "$([[ $text == *'ERROR 20'* ]] && echo 1 || echo 3)" "$text"
+		SHOW SLAVE STATUS; SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_master%'; SHOW GLOBAL STATUS LIKE 'Com_start_slave'") ||
+		fail "$([[ $text == *'ERROR 20'* ]] && echo 1 || echo 3)" "$text"
 	declare -gA s=()
 	while IFS= read -r header; do
-		if [[ $header == Rpl_semi_sync_* ]]; then
+		if [[ $header == @(Rpl_semi_sync|Com)_* ]]; then
 			s[${header%$'\t'*}]=${header#*$'\t'}
 		elif [[ $header == read_only* || $header == Slave_IO_State* ]] && IFS= read -r row; then
 			mapfile -t -d $'\t' names <<<"$header"$'\t'
@@ -50,8 +51,13 @@ read_status() {
 	position=$sum
 	merge "${s[replayed]}" "${s[logged]}"
 	applied=$sum
-	filtered=${s[datadir]}/hanode-filtered # exists if a filter may have kept commits from this standby
+	skipped=${s[datadir]}/hanode-skipped
+	# Filters and sql_slave_skip_counter take effect when the replay is started, and leave no trace. This script uses START ALL SLAVES.
+	if [[ ${s[read_only]} != @(0|OFF) && (-n ${s[filters]} && ${s[Slave_SQL_Running]:-} == Yes || ${s[Com_start_slave]} != 0) ]]; then distrust; fi
 }
+
+# distrust records that this standby may have skipped commits.
+distrust() { [[ -e $skipped ]] || { touch "$skipped" && sync "${s[datadir]}"; }; }
 
 case $1 in
 status)
@@ -61,11 +67,11 @@ status)
 	[[ ${s[Rpl_semi_sync_master_wait_sessions]} == 0 ]] || pending=${s[Rpl_semi_sync_master_yes_tx]}
 	if [[ ${s[read_only]} == @(0|OFF) ]]; then
 		state=primary position=$applied
-	elif [[ -e $filtered ]]; then
-		state=broken why="a replication filter may have kept commits from this standby"
+	elif [[ -e $skipped ]]; then
+		state=broken why="this standby may have skipped commits, because of a replication filter or a manual START SLAVE"
 	elif [[ ${s[Last_IO_Errno]:-} == 1236 || ${s[Slave_SQL_Running]:-} == No && ${s[Last_SQL_Errno]} != 0 ]]; then
 		state=broken
-	elif [[ ${s[Slave_SQL_Running]:-} != Yes || -n ${s[filters]} ]]; then
+	elif [[ ${s[Slave_SQL_Running]:-} != Yes ]]; then
 		state=idle
 	elif [[ ${s[Slave_IO_Running]} == Yes ]]; then
 		state=streaming
@@ -78,11 +84,10 @@ follow)
 	read_status
 	log=$(on_primary -e "SHOW MASTER STATUS")
 	if [[ -n ${s[filters]} || $log != *$'\t\t' ]]; then
-		touch "$filtered"
-		sync "${s[datadir]}"
+		distrust
 		fail 1 "$no_filters"
 	fi
-	[[ ! -e $filtered ]] || exit 0 # the state broken leads to a clone
+	[[ ! -e $skipped ]] || exit 0 # the state broken leads to a clone
 	sql <<-END
 		$settings
 		RESET SLAVE ALL;
@@ -90,7 +95,7 @@ follow)
 		SET GLOBAL gtid_slave_pos = '$gtids';
 		CHANGE MASTER TO master_host = '$2', master_port = $HANODE_PORT, master_user = 'hanode_replication', master_password = $password,
 		  master_use_gtid = slave_pos, master_connect_retry = 1;
-		START SLAVE;
+		START ALL SLAVES;
 	END
 	;;
 promote)
@@ -107,7 +112,7 @@ promote)
 	elif [[ $2 != @(idle|broken) ]]; then
 		fail 1 "the standby has stopped replaying"
 	fi
-	rm -f "$filtered"
+	rm -f "$skipped"
 	# The server is writable before it stops being a standby, because it would otherwise report the state idle.
 	sql <<-END
 		$settings

@@ -344,6 +344,23 @@ logged: x[\$(touch /tmp/injected)]
 	w.judge()
 }
 
+func TestReplicationOfMariaDBDistrustsAStandbyThatSkippedCommits(t *testing.T) {
+	longReplicationTest(t)
+	b, w := mariaDBRecipe.start(t, "", "a", "b")
+	for i, statements := range []string{
+		"set global replicate_ignore_table = 'app.acks'; start slave sql_thread; do sleep(0.05); stop slave sql_thread; set global replicate_ignore_table = ''",
+		"set global sql_slave_skip_counter = 1",
+	} {
+		b.on("b", `mariadb -e "stop slave sql_thread; `+statements+`; start slave sql_thread"`)
+		b.awaitDB("b was saved", func(v *api.Service) bool { return len(v.Replication.Divergent) == i+1 })
+		b.awaitInSync()
+		w.awaitCommits()
+	}
+	b.kill("a")
+	w.awaitCommits()
+	w.judge()
+}
+
 func TestReplicationOfRedisLosesNothingInMovesAndRestarts(t *testing.T) {
 	b, w := redisRecipe.start(t, "", "a", "b")
 	redisRecipe.survivesMovesAndRestarts(t, b, w)
