@@ -28,7 +28,7 @@ func (s *State) WhyDatabaseSplits(next *cluster.Spec) string {
 	for i := range s.Services {
 		v := &s.Services[i]
 		is := next.Service(v.Name)
-		if !v.Lock.Durable || is == nil || is.HasData() || v.Lock.Holder.Node == 0 {
+		if !v.Lock.Durable || is == nil || is.Replication != nil || v.Lock.Holder.Node == 0 {
 			continue
 		}
 		if primary := s.MemberName(v.Lock.Holder.Node); !slices.Equal(is.Nodes, []string{primary}) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/internal/api"
 )
 
 func withVolumes(names string) *cluster.ServiceSpec {
@@ -29,6 +30,22 @@ func TestWhichChangesOfVolumesAreRefused(t *testing.T) {
 	}
 	if err := whyVolumesCannotChange(now, withVolumes("data"), cluster.LevelSites); err == nil {
 		t.Error("the change is accepted although older members could not follow it")
+	}
+}
+
+func TestADatabaseIsConvertedInTwoSteps(t *testing.T) {
+	in := func(was *cluster.ServiceSpec) *inForce {
+		return &inForce{spec: &cluster.Spec{Services: []cluster.ServiceSpec{*was}}}
+	}
+	block, volume, plain := &cluster.ServiceSpec{Name: "db", Replication: new(cluster.ReplicationSpec)}, withVolumes("data"), withVolumes("")
+	for _, c := range []struct {
+		was, is *cluster.ServiceSpec
+		remedy  string
+	}{{block, volume, "remove the block"}, {volume, block, "volume release db/data"}, {block, plain, ""}, {plain, block, ""}, {block, block, ""}} {
+		_, err := new(Handlers).checkVolumeChanges(in(c.was), in(c.is).spec)
+		if (err == nil) != (c.remedy == "") || err != nil && !strings.Contains(api.AsError(err).Do, c.remedy) {
+			t.Errorf("got %v, want the remedy %q", err, c.remedy)
+		}
 	}
 }
 

@@ -60,6 +60,21 @@ func whyVolumesCannotChange(was, is *cluster.ServiceSpec, level uint64) error {
 	return nil
 }
 
+// checkDatabaseConversion refuses to exchange a replication block and volumes in one step, because the data must be a plain directory in between.
+func checkDatabaseConversion(was, is *cluster.ServiceSpec) error {
+	switch {
+	case was == nil:
+	case was.Replication != nil && len(is.Volumes) > 0:
+		return api.Refusal("apply refused", "service "+is.Name+" cannot change from a replication block to a volume in one step",
+			"remove the block, reduce nodes to the primary, and apply that. Then stop the service, adopt its data directory, and add the volume")
+	case len(was.Volumes) > 0 && is.Replication != nil:
+		return api.Refusal("apply refused", "service "+is.Name+" cannot change from a volume to a replication block in one step",
+			fmt.Sprintf("stop the service, remove its volumes, and apply that. Run hanode volume release %s/%s on each node, and move the directory away on the standbys. Then add the block",
+				is.Name, was.Volumes[0].Name))
+	}
+	return nil
+}
+
 // holderMayBeBehind reports whether another replica may have acknowledged writes that the holder has lost, as after a power failure of the
 // holder alone. A change of the volumes would remove that replica from the in-sync set.
 func holderMayBeBehind(l *lock.Service, g *lock.Group) bool {
@@ -76,6 +91,9 @@ func (b *Handlers) checkVolumeChanges(in *inForce, next *cluster.Spec) (notes []
 	for i := range next.Services {
 		is := &next.Services[i]
 		was := in.spec.Service(is.Name)
+		if err := checkDatabaseConversion(was, is); err != nil {
+			return nil, err
+		}
 		if !cluster.ChangesVolumes(was, is) {
 			continue
 		}

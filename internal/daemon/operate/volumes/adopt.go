@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -67,6 +68,19 @@ func mayProvide(r *api.VolumeRequest, d *status.Data, k *disks.Kept, v *cluster.
 	return slices.Delete(awaited, at, at+1), nil
 }
 
+// replicatedDatabaseAt returns the service with a replication block whose data directory overlaps with a directory on a node, or nil.
+func replicatedDatabaseAt(spec *cluster.Spec, node, dir string) *cluster.ServiceSpec {
+	for i := 0; spec != nil && i < len(spec.Services); i++ {
+		if s := &spec.Services[i]; s.Replication != nil && slices.Contains(s.Nodes, node) {
+			data, dir := realPath(s.Replication.DataDirectory)+"/", realPath(dir)+"/"
+			if strings.HasPrefix(data, dir) || strings.HasPrefix(dir, data) {
+				return s
+			}
+		}
+	}
+	return nil
+}
+
 // adopt makes an existing directory the backing of a volume that is about to be in the spec: by a rename, nothing is copied.
 func (b *Handlers) adopt(ctx context.Context, r api.VolumeRequest) (*api.VolumeAnswer, error) {
 	if r.Dir == "" || r.Volume == "" {
@@ -79,6 +93,10 @@ func (b *Handlers) adopt(ctx context.Context, r api.VolumeRequest) (*api.VolumeA
 		return nil, err
 	}
 	r.Dir = filepath.Clean(r.Dir)
+	if db := replicatedDatabaseAt(b.Cluster.Snapshot().State().Compiled(), b.Self, r.Dir); db != nil {
+		return nil, commit.Refused("adoption of "+r.Dir+" refused", "service "+db.Name+" replicates "+db.Replication.DataDirectory+" itself, so its commits would keep waiting for a standby",
+			"remove its replication block, reduce nodes to the primary, and apply that first")
+	}
 	backing := cmp.Or(r.Backing, disks.Besides(r.Dir))
 	file := filepath.Join(b.StateDir, "volumes", r.Service+".json")
 	k, err := disks.Read(file)

@@ -26,6 +26,11 @@ func TestAdoptIsRefused(t *testing.T) {
 	try("its own mount point", request{Volume: "data", Dir: "$DIR/data"}, `refused~service start db, then use the directory`,
 		db(files), onB, Stopped("db"))
 	try("second site", r, `refused~has a second site`, db(logs, Remote))
+	for _, data := range []string{"old", "old/main"} {
+		try("replicated database in "+data, r, `refused~remove its replication block | file=old/f`, db(
+			"replication {\nengine = \"script\"\nscript = \"/bin/s\"\ndata_directory = \"$DIR/"+data+"\"\npassword_file = \"/etc/p\"\n}",
+			"process \"p\" {\nstart = [\"/bin/p\"]\nuser = \"p\"\nstandby = \"hot\"\n}"))
+	}
 	try("no ID", r, `failed~injected`, Fail("data ID"))
 	try("missing directory", request{Order: Plan, Volume: "data", Dir: "$DIR/nope"}, `refused~adoption of`)
 	try("commit", r, `no-quorum | file=old/f`, FailCommit(1))
