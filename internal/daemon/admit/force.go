@@ -86,6 +86,9 @@ func force(c *snapshot.Detail, inv loss.Inventory, r api.ForceRequest, up cluste
 	case contested && !s.Stopped && !serves:
 		return nil, api.Refusal(what, name+" is reachable, so it may still resume the service",
 			"follow the remedy in hanode status. If "+name+" cannot be repaired, power it off and repeat this command on "+r.To)
+	case contested && s.Stopped:
+		return nil, api.Refusal(what, name+" was the last active node and is reachable, so there is no need to force a failover",
+			"start the service, then run hanode switchover. To give up the data on "+name+" instead, power it off and repeat this command on "+r.To)
 	case contested:
 		return nil, api.Refusal(what, name+" is active and reachable, so there is no need to force a failover", "").
 			Offer("", api.OpSwitchover.Command(api.MoveRequest{Service: r.Service, To: r.To}))

@@ -110,6 +110,7 @@ func TestForce(t *testing.T) {
 	try("stale plan", to(Stale, "a", "b"), `moved`, bLost)
 	try("unknown node", to(Alice, "nope"), `usage~does not exist`)
 	try("healthy active node", r, `refused~no need to force`, onB)
+	try("stopped service", r, `refused~was the last active node*power it off`, onB, Stopped("db"))
 	try("unhealthy active node", r, `refused~may still resume`, onB, Unhealthy("db", "b"))
 	try("not fenced", r, `refused~hanode fence confirm b`, fenced, bLost)
 	try("already active", r, `refused~already running`, onA)

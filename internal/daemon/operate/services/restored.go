@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/admit"
 	"github.com/hanode/hanode/internal/daemon/commit"
@@ -42,4 +43,16 @@ func (b *Handlers) checkRestored(ctx context.Context, service string) error {
 		return nil, commit.Passing(refusal, "the data on "+node, openWait)
 	})
 	return err
+}
+
+// addRestoreRisk states what the first start after a restore can lose. The backup does not know which node was active last.
+func addRestoreRisk(plan *api.Plan, st *state.State, service string) {
+	s, spec := st.ServiceByName(service), st.Compiled().Service(service)
+	if s == nil || spec == nil || !s.AwaitsFirstStart() || s.Lock.Forced != 0 || s.Lock.InSync == 0 || len(spec.Nodes) < 2 {
+		return
+	}
+	node := st.MemberName(s.Lock.InSync.List()[0])
+	plan.Risk = api.Risk{Unknown: true, Verdict: api.RiskUnknown,
+		Text: "unknown, because " + service + " starts from the data on " + node + ", and another node may have newer writes from before the restore"}
+	plan.Warnings = append(plan.Warnings, "to start from another node's data, join that node and first run "+admit.ForceCommand(service, "NODE", "").String())
 }

@@ -285,6 +285,9 @@ func (b *Handlers) Desire(ctx context.Context, o api.Order, service, want string
 		if want == "restart" && t.Everywhere {
 			plan.Warnings = b.dependentsMove(service)
 		}
+		if want == "run" {
+			addRestoreRisk(plan, b.Cluster.Snapshot().State(), service)
+		}
 		if want == "stop" {
 			plan.Warnings = b.Replicas.StopWarnings(ctx, service)
 		}

@@ -29,6 +29,8 @@ func TestStart(t *testing.T) {
 	try("commit", r, `no-quorum~injected`, FailCommit(1))
 	try("stale plan", act(Stale, "start"), `moved`)
 	try("plan", act(Plan, "start"), `Plan.Order=start db | !Plan.Steps.Who | !Plan.Warnings | !Plan.OutageMs`, onA, Stopped("db"))
+	try("plan after a restore", act(Plan, "start"), `Plan.Risk.Unknown | Plan.Risk.Text~starts from the data on a | Plan.Warnings~hanode force db`, Stopped("db"),
+		EditService("db", func(s *state.Service) { s.Files, s.Lock.Epoch, s.Lock.InSync = 3, 1<<32, cluster.SetOf(1) }))
 	try("plan without a quorum", act(Plan, "start"), `no-quorum`, noQuorum)
 	try("unknown action", act(Alice, "launch"), `usage~unknown action`)
 	try("unknown service", api.ServiceRequest{Service: "nope", Action: "start"}, `not-found`)
