@@ -149,7 +149,11 @@ clone)
 	done
 	MYSQL_PWD=$HANODE_PASSWORD mariadb-dump --protocol=tcp --host="$primary" --port="$HANODE_PORT" --user=hanode_replication "${invalid[@]}" --max-allowed-packet=1G \
 		--all-databases --routines --events --dump-history --single-transaction --master-data --gtid | sql --socket="$3/clone.sock" --max-allowed-packet=1G
-	sql --socket="$3/clone.sock" -e "RESET SLAVE ALL"
+	# The dump has the position of the binary log, which lacks the domains that the primary has only from its own clone.
+	inherited=$(on_primary -e "SELECT @@gtid_slave_pos")
+	dumped=$(sql --socket="$3/clone.sock" -N -e "SELECT @@gtid_slave_pos")
+	merge "$inherited" "$dumped"
+	sql --socket="$3/clone.sock" -e "RESET SLAVE ALL; SET GLOBAL gtid_slave_pos = '$gtids'"
 	kill $!
 	wait $!
 	rm "$3/clone.log"

@@ -347,16 +347,18 @@ logged: x[\$(touch /tmp/injected)]
 func TestReplicationOfMariaDBDistrustsAStandbyThatSkippedCommits(t *testing.T) {
 	longReplicationTest(t)
 	b, w := mariaDBRecipe.start(t, "", "a", "b")
+	b.on("a", `mariadb -e "set gtid_domain_id = 7, gtid_seq_no = 1000000; create table app.once (n int)"`) // the second clone has this commit only from the first
 	for i, statements := range []string{
 		"set global replicate_ignore_table = 'app.acks'; start slave sql_thread; do sleep(0.05); stop slave sql_thread; set global replicate_ignore_table = ''",
 		"set global sql_slave_skip_counter = 1",
 	} {
-		b.on("b", `mariadb -e "stop slave sql_thread; `+statements+`; start slave sql_thread"`)
-		b.awaitDB("b was saved", func(v *api.Service) bool { return len(v.Replication.Divergent) == i+1 })
+		b.on(otherNode(b.awaitInSync()), `mariadb -e "stop slave sql_thread; `+statements+`; start slave sql_thread"`)
+		b.awaitDB("the standby was saved", func(v *api.Service) bool { return len(v.Replication.Divergent) == i+1 })
 		b.awaitInSync()
+		b.hanodeOK("switchover", "db", "--yes")
 		w.awaitCommits()
 	}
-	b.kill("a")
+	b.kill(b.awaitInSync())
 	w.awaitCommits()
 	w.judge()
 }
