@@ -88,7 +88,7 @@ func force(c *snapshot.Detail, inv loss.Inventory, r api.ForceRequest, up cluste
 			"follow the remedy in hanode status. If "+name+" cannot be repaired, power it off and repeat this command on "+r.To)
 	case contested && s.Stopped:
 		return nil, api.Refusal(what, name+" was the last active node and is reachable, so there is no need to force a failover",
-			"start the service, then run hanode switchover. To give up the data on "+name+" instead, power it off and repeat this command on "+r.To)
+			"to give up the data on "+name+", power it off and repeat this command on "+r.To+". To keep that data, start the service, and run hanode switchover when "+r.To+" is in sync")
 	case contested:
 		return nil, api.Refusal(what, name+" is active and reachable, so there is no need to force a failover", "").
 			Offer("", api.OpSwitchover.Command(api.MoveRequest{Service: r.Service, To: r.To}))

@@ -125,7 +125,8 @@ func (r *Replicator) rejoin(ctx context.Context, f *decide.Facts) error {
 		if c.Identity != r.stored.Identity {
 			what = "contains a different database than the primary"
 		}
-		return fmt.Errorf("%s %s, so hanode does not overwrite it. To clone the primary, move it away: mv %[1]s %[1]s.old", dir, what)
+		return fmt.Errorf("%s %s, so hanode does not overwrite it. If it has the data that you need, power the primary off and run %s. "+
+			"To clone the primary instead, move it away: mv %[1]s %[1]s.old", dir, what, r.forceCommand())
 	}
 	return nil
 }
@@ -205,15 +206,19 @@ func (r *Replicator) repairing(ctx context.Context, f *decide.Facts, state strin
 	return err
 }
 
+func (r *Replicator) forceCommand() string {
+	return api.OpForce.Command(api.ForceRequest{Service: r.service, To: r.Node}).String()
+}
+
 // whyUnusable returns why the replica may be neither started nor promoted, or nil. It adopts a replica that may be adopted.
 func (r *Replicator) whyUnusable(f *decide.Facts) error {
 	if r.inspectErr != nil {
 		return r.inspectErr
 	}
 	dir := r.Runner.Spec().Replication.DataDirectory
-	force := ""
+	var force, provide string // remedies for the only node in sync
 	if f.InSync == cluster.SetOf(f.Self.Member) {
-		force = ". To use it anyway, run " + api.OpForce.Command(api.ForceRequest{Service: r.service, To: r.Node}).String()
+		force, provide = ". To use it anyway, run "+r.forceCommand(), ". Restore it there, or run hanode volume release if it is still in a volume"
 	}
 	switch r.evidence(f).Judge() {
 	case native.Intact:
@@ -221,7 +226,7 @@ func (r *Replicator) whyUnusable(f *decide.Facts) error {
 	case native.Adoptable:
 		return r.accept(f, f.Grant)
 	case native.Missing:
-		return fmt.Errorf("there is no database in %s", dir)
+		return fmt.Errorf("there is no database in %s%s", dir, provide)
 	case native.Broken:
 		return fmt.Errorf("the rewind of %s has not completed, so it must be cloned from a primary. To restore a backup instead, move that directory away first", dir)
 	case native.Unmanaged:

@@ -66,7 +66,7 @@ func checkDatabaseConversion(was, is *cluster.ServiceSpec) error {
 	case was == nil:
 	case was.Replication != nil && len(is.Volumes) > 0:
 		return api.Refusal("apply refused", "service "+is.Name+" cannot change from a replication block to a volume in one step",
-			"remove the block, reduce nodes to the primary, and apply that. Then stop the service, adopt its data directory, and add the volume")
+			"remove the block, reduce nodes to the primary, and apply that. In PostgreSQL, drop the slots hanode_nodeN. Then stop the service, adopt its data directory, and add the volume")
 	case len(was.Volumes) > 0 && is.Replication != nil:
 		return api.Refusal("apply refused", "service "+is.Name+" cannot change from a volume to a replication block in one step",
 			fmt.Sprintf("stop the service, remove its volumes, and apply that. Run hanode volume release %s/%s on each node, and move the directory away on the standbys. Then add the block",
