@@ -102,7 +102,7 @@ var table = []entry{
 	{suite, "detection", "2 min", "Detection times of hung programs, disks and links", "nginx, postgresql, " + ext4, []step{
 		{env: "HANODE_DETECTION=${RUNS:-3}", packages: lab, run: "^Test(DetectionOf|LeavingUltrafast)",
 			timeout: "30m", flags: serial}}},
-	{suite, "replication", "15 min", "Databases that replicate themselves, under scripted and random faults", "postgresql, mariadb-server, redis-server, " + ext4, []step{
+	{suite, "replication", "25 min", "Databases that replicate themselves, under scripted and random faults", "postgresql, mariadb-server, redis-server, " + ext4, []step{
 		{env: untimed + "HANODE_REPLICATION=1 HANODE_REPLICATION_FAULTS=${FAULTS:-500} HANODE_SEED=${SEED:-1}", packages: lab,
 			run: "^TestReplication", skip: "ClaimsComeTrue", timeout: "2h", flags: "-parallel 2"}}},
 	{suite, "fence", "2 min", "Fence agents that fail, hang or lie, and a shared disk", ext4, []step{
@@ -246,7 +246,7 @@ var table = []entry{
 			"--workloads create_4k_durable,untar_durable --rounds ${ROUNDS:-9}")},
 	{bench, "pgbench", "10 min", "pgbench on a volume, compared with a synchronous standby", "postgresql",
 		volbench(`pgbench --rounds ${ROUNDS:-15} ${SYSTEMS:+--systems "$SYSTEMS"}`)},
-	{bench, "patroni", "45 min", "Failover of PostgreSQL with its own replication and on a volume, compared with Patroni",
+	{bench, "patroni", "30 min", "Failover of PostgreSQL with its own replication and on a volume, compared with Patroni",
 		"postgresql, patroni, etcd-server, python3-etcd, 15 GiB in the temporary directory", []step{
 			{env: untimed + `HANODE_BENCH_PATRONI="${RUNS:-10} ${SCALE:-137}" HANODE_BENCH_SYSTEMS="$SYSTEMS"`, packages: lab,
 				run: "^TestMeasureAgainstPatroni$", timeout: "3h", flags: serial}}},
