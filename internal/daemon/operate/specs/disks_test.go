@@ -49,6 +49,13 @@ func TestADatabaseIsConvertedInTwoSteps(t *testing.T) {
 	}
 }
 
+func TestANodeThatLeavesTogetherWithTheReplicationBlockIsExamined(t *testing.T) {
+	was := &cluster.ServiceSpec{Name: "db", Nodes: []string{"a", "b"}, Replication: new(cluster.ReplicationSpec)}
+	if !dropsReplicas(was, &cluster.ServiceSpec{Name: "db", Nodes: []string{"a"}}) {
+		t.Error("the replica on b leaves the service without a check of what it has")
+	}
+}
+
 func TestWhichChangesOfVolumesRenumberAnArchive(t *testing.T) {
 	for next, want := range map[string]bool{"data wal logs more": false, "data wal": false, "data logs": true, "data wal other": true, "data more wal logs": true} {
 		if got := renumbers(withVolumes("data wal logs"), withVolumes(next), 0); got != want {

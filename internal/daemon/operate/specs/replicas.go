@@ -65,8 +65,8 @@ func dropsReplicas(was, is *cluster.ServiceSpec) bool {
 		return false
 	case is == nil, losesVolumes(was, is):
 		return true
-	case !is.HasData():
-		return false // it had only memory regions, which the service no longer uses, or a database, which stays on every node
+	case !is.HasData() && was.Replication == nil:
+		return false // it had only memory regions, which the service no longer uses
 	}
 	sameReplicas := func(a, b cluster.RemoteSpec) bool { return a.Site == b.Site && slices.Equal(a.Nodes, b.Nodes) }
 	return !slices.Equal(was.Nodes, is.Nodes) || !slices.EqualFunc(was.Remotes, is.Remotes, sameReplicas)
