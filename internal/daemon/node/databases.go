@@ -21,6 +21,7 @@ import (
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/cgroup"
 	"github.com/hanode/hanode/internal/base/rt"
+	"github.com/hanode/hanode/internal/daemon/admit"
 	"github.com/hanode/hanode/internal/daemon/data"
 	"github.com/hanode/hanode/internal/daemon/local"
 	"github.com/hanode/hanode/internal/daemon/member"
@@ -71,7 +72,14 @@ func (n *Node) newDatabase(run *service.Runner) (*database, error) {
 	}
 	db := &database{tools: tools, Replicator: replicator.New(replicator.Config{No: run.No, Node: n.dir.Identity.Name, Driver: driver, Runner: run, Log: n.log,
 		ReceiptFile: filepath.Join(n.dir.Path, "databases", run.Name+".json"), Step: n.m.Step, ReportSeq: data.NextReport, Hosts: n.hostsOf,
-		IsServed: func() bool { return n.isServed(run.No) }, Raise: n.raise, Clear: n.clear})}
+		IsServed: func() bool { return n.isServed(run.No) }, Raise: n.raise, Clear: n.clear,
+		ForceCommand: func(holder cluster.MemberNo) api.Command {
+			var name string
+			if holder != 0 {
+				name = member.Ask(n.m, func(c *decide.Core) string { return c.State().MemberName(holder) })
+			}
+			return admit.ForceCommand(run.Name, n.dir.Identity.Name, name)
+		}})}
 	run.UseReplicator(db.Replicator)
 	return db, nil
 }

@@ -80,6 +80,8 @@ type Config struct {
 	IsServed  func() bool                     // the active node reports that the service is ready
 	Raise     func(k *alarm.Kind, object string, words ...any)
 	Clear     func(k *alarm.Kind, object string)
+
+	ForceCommand func(holder cluster.MemberNo) api.Command // promotes this node; holder is 0 if no other node is active
 }
 
 const (

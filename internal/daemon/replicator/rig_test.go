@@ -17,6 +17,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/boottime"
 	"github.com/hanode/hanode/replication/native"
 	"github.com/hanode/hanode/replication/script"
@@ -95,8 +96,9 @@ func (r *rig) newNode(no cluster.MemberNo, mode, user string) *node {
 		}})
 	n.Replicator = New(Config{Node: fmt.Sprint(no), ReceiptFile: filepath.Join(dir, "databases", "db.json"), Driver: slowDisk{driver, n}, Runner: n, Log: slog.New(slog.DiscardHandler),
 		Step: n.playCore, ReportSeq: func() uint64 { return 1 }, Hosts: hosts, IsServed: func() bool { return true },
-		Raise: func(k *alarm.Kind, _ string, _ ...any) { r.do(func() { n.alarms[k.Code] = true }) },
-		Clear: func(k *alarm.Kind, _ string) { r.do(func() { delete(n.alarms, k.Code) }) }})
+		ForceCommand: func(cluster.MemberNo) api.Command { return api.OpForce.Command(api.ForceRequest{Service: "db"}) },
+		Raise:        func(k *alarm.Kind, _ string, _ ...any) { r.do(func() { n.alarms[k.Code] = true }) },
+		Clear:        func(k *alarm.Kind, _ string) { r.do(func() { delete(n.alarms, k.Code) }) }})
 	return n
 }
 

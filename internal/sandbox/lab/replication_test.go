@@ -180,7 +180,7 @@ func TestReplicationNeverOverwritesOrPromotesUnknownData(t *testing.T) {
 	b.initDB("b")
 	b.applySpec(b.serviceSpec("wan", "", ""))
 	b.awaitAlarm("replication-failed", "contains a different database")
-	b.awaitAlarm("replication-failed", "power the primary off and run hanode force db --to b")
+	b.awaitAlarm("replication-failed", "power the primary off and run hanode force db --to b --accept-loss --i-have-verified-off=a")
 	b.on("b", "mv "+dbData+" "+dbData+".old")
 	b.awaitInSync()
 	w := b.startWriters(3*time.Second, 10*time.Millisecond, b.everywhere()...)

@@ -99,7 +99,7 @@ func TestForce(t *testing.T) {
 		Report("db", "a", func(r *decide.Report) { r.Replica = cluster.ReplicaFailed }))
 	changed := All(behind, EditInventory("a", func(r *loss.Replica) { r.Distrusted = "a job ran" }))
 	try("distrusted", r, `log | Text~stay unchanged until you discard`, changed)
-	try("plan for a distrusted replica", to(Plan, "a"), `Plan.Warnings~may be damaged, because a job ran`, changed)
+	try("plan for a distrusted replica", to(Plan, "a"), `Plan.Warnings~is not trusted, because a job ran`, changed)
 	try("never started", to(Alice, "a"), `log.Decision.Lost=writes that are missing on a | !From`)
 	try("own replica", to(Alice, "a"), `log.Decision.Sentence~from its own replica`, onA, Unhealthy("db", "a"),
 		After(5*time.Second, Report("db", "a", func(r *decide.Report) { r.Ready, r.Unhealthy = true, false })))

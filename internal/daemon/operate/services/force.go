@@ -132,7 +132,7 @@ func forcePlan(r *api.ForceRequest, old string, logged api.Risk, inv loss.Invent
 	}
 	plan.Risk.Text = cmp.Or(strings.Join(notes, "; "), plan.Risk.Text)
 	if target := inv.Find(r.To); target != nil && target.Distrusted != "" {
-		plan.Warnings = append(plan.Warnings, "the replica on "+r.To+" may be damaged, because "+target.Distrusted+
+		plan.Warnings = append(plan.Warnings, "the replica on "+r.To+" is not trusted, because "+target.Distrusted+
 			". The service continues without the data of the other replicas, but they stay unchanged until you discard them")
 	}
 	return plan

@@ -95,7 +95,7 @@ func (b *Handlers) adopt(ctx context.Context, r api.VolumeRequest) (*api.VolumeA
 	r.Dir = filepath.Clean(r.Dir)
 	if db := replicatedDatabaseAt(b.Cluster.Snapshot().State().Compiled(), b.Self, r.Dir); db != nil {
 		return nil, commit.Refused("adoption of "+r.Dir+" refused", "service "+db.Name+" replicates "+db.Replication.DataDirectory+" itself, so its commits would keep waiting for a standby",
-			"remove its replication block, reduce nodes to the primary, and apply that first")
+			"remove its replication block, reduce nodes to the primary, and apply that first. In PostgreSQL, also drop the slots hanode_nodeN")
 	}
 	backing := cmp.Or(r.Backing, disks.Besides(r.Dir))
 	file := filepath.Join(b.StateDir, "volumes", r.Service+".json")
