@@ -16,5 +16,5 @@
 // complete; a key that is not in it does not exist. A test compares the table with the fields of cluster.Spec.
 //
 // Callers must not use the spec that Parse returns together with diagnostics: it is nil then. Input is bounded
-// (maxSource bytes, maxDepth brackets) before it is parsed, because the parser below recurses.
+// (MaxSource bytes, maxDepth brackets) before it is parsed, because the parser below recurses.
 package spec

@@ -136,8 +136,8 @@ func ConvertUnit(name string, files []UnitFile, host UnitHost) (*UnitConversion,
 	if out.Text = out.Direct; out.NeedsSystemd {
 		out.Text = c.systemdText(blocks)
 	}
-	if len(out.Text) > maxSource {
-		return nil, fmt.Errorf("the conversion of %s exceeds %s, the size limit of a spec", name, FormatSize(maxSource))
+	if len(out.Text) > MaxSource {
+		return nil, fmt.Errorf("the conversion of %s exceeds %s, the size limit of a spec", name, FormatSize(MaxSource))
 	}
 	return out, nil
 }

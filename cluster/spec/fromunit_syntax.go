@@ -193,7 +193,7 @@ func (sp specifiers) expand(s string) (_ string, err error) {
 				err = fmt.Errorf("the specifier %s is unknown or depends on the machine", value)
 			}
 		}
-		if b.WriteString(value); b.Len() > maxSource {
+		if b.WriteString(value); b.Len() > MaxSource {
 			return "", errExpansion
 		}
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	maxSource    = 256 << 10 // bytes of one spec
+	MaxSource    = 256 << 10 // bytes of one spec
 	maxDepth     = 32        // brackets within brackets
 	maxOperators = 256       // of signs that no spec needs; each could make the parser recurse
 )
@@ -78,8 +78,8 @@ func Parse(filename string, src []byte, opts ...Option) (*cluster.Spec, Diagnost
 // the stack ends, which no recover could catch.
 func (d *decoder) acceptable() bool {
 	first := hcl.Range{Filename: d.file, Start: hcl.InitialPos, End: hcl.InitialPos}
-	if len(d.src) > maxSource {
-		d.add(first, "", fmt.Sprintf("the spec is too large: %d bytes", len(d.src)), fmt.Sprintf("the limit is %d bytes", maxSource))
+	if len(d.src) > MaxSource {
+		d.add(first, "", fmt.Sprintf("the spec is too large: %d bytes", len(d.src)), fmt.Sprintf("the limit is %d bytes", MaxSource))
 		return false
 	}
 	if what, remedy := foreign(d.src); what != "" {

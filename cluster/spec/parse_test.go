@@ -264,7 +264,7 @@ func TestSpecsThatWouldExhaustTheParserAreRefusedBeforeIt(t *testing.T) {
 	for name, src := range map[string]string{
 		"brackets": "a = " + deep, "braces": strings.Repeat("a {\n", 50_000), "not": "a = " + strings.Repeat("!", 100_000) + "true",
 		"minus": "a = " + strings.Repeat("-", 100_000) + "1", "conditions": "a = " + strings.Repeat("true?", 50_000) + "1",
-		"templates": "a = " + strings.Repeat(`"${`, 50_000), "parentheses": "a = " + strings.Repeat("(", 100_000), "long": "# " + strings.Repeat("x", maxSource),
+		"templates": "a = " + strings.Repeat(`"${`, 50_000), "parentheses": "a = " + strings.Repeat("(", 100_000), "long": "# " + strings.Repeat("x", MaxSource),
 		"calls": "a = " + strings.Repeat("f(", 100_000), "maps": "a = " + strings.Repeat("{a=", 80_000), "for": "a = " + strings.Repeat("[for x in ", 20_000),
 		"comparisons": "a = " + strings.Repeat("1==", 80_000) + "1",
 	} {

@@ -14,6 +14,7 @@ import (
 	"github.com/hanode/hanode/internal/admin/import/cib"
 	"github.com/hanode/hanode/internal/admin/import/convert"
 	"github.com/hanode/hanode/internal/admin/import/corosync"
+	"github.com/hanode/hanode/internal/admin/import/crm"
 	"github.com/hanode/hanode/internal/admin/import/drbd"
 	"github.com/hanode/hanode/internal/admin/import/keepalived"
 	"github.com/hanode/hanode/internal/admin/import/pacemaker"
@@ -28,8 +29,9 @@ func importPacemakerCmd(e *env) *cobra.Command {
 		Short: "Convert or diagnose a Pacemaker and DRBD configuration",
 		Long: `Prints a spec for the resources of a Pacemaker cluster, and reports whether each setting was
 converted, converted with changes, not needed or not converted. CIB is the output of "pcs cluster
-cib" or "cibadmin --query", or - for stdin. Add drbd.conf or DRBD's resource files if the cluster
-uses DRBD. The command changes nothing and does not need the daemon.
+cib" or "cibadmin --query", or - for stdin. If crmsh is installed, it can also be the output of
+"crm configure show". Add drbd.conf or DRBD's resource files if the cluster uses DRBD. The command
+changes nothing and does not need the daemon.
 
 The spec's lease makes hanode wait for an unreachable node at least as long as Corosync does. Add
 corosync.conf, or the import assumes Corosync's default timeouts.
@@ -57,6 +59,8 @@ var memberName = lazyregexp.New(`^[a-z0-9-]{1,32}$`)
 
 const exportCIB = "export the whole CIB with pcs cluster cib > cib.xml, or cibadmin --query > cib.xml"
 
+var errImportInterrupted = &api.Error{Code: api.CodeFailed, What: "the import was interrupted", Do: "nothing was changed; run the command again"}
+
 func runImportPacemaker(ctx context.Context, e *env, files []string, o importOptions) error {
 	answers := map[string]error{}
 	in := pacemaker.Input{Names: map[string]string{}, MaySwitchOn: func(agent string) error {
@@ -72,11 +76,13 @@ func runImportPacemaker(ctx context.Context, e *env, files []string, o importOpt
 		}
 		in.Names[uname] = name
 	}
-	if err := e.readPacemakerFiles(files, &in); err != nil {
+	if err := e.readPacemakerFiles(ctx, files, &in); err != nil {
 		return err
 	}
-	r, err := pacemaker.Import(in)
-	if err != nil {
+	r, err := untilCanceled(ctx, func() (*pacemaker.Result, error) { return pacemaker.Import(in) })
+	if ctx.Err() != nil {
+		return errImportInterrupted
+	} else if err != nil {
 		return &api.Error{Code: api.CodeInvalid, What: "cannot import " + in.File, Why: err.Error(), Do: "check --nodes, and " + exportCIB}
 	}
 	if o.diagnose {
@@ -94,27 +100,51 @@ func runImportPacemaker(ctx context.Context, e *env, files []string, o importOpt
 	})
 }
 
+// untilCanceled returns the result of work that cannot be interrupted, or abandons it.
+func untilCanceled[T any](ctx context.Context, work func() (T, error)) (none T, _ error) {
+	var result T
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		result, err = work()
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return result, err
+	case <-ctx.Done():
+		return none, errImportInterrupted
+	}
+}
+
 // readPacemakerFiles reads one CIB, at most one corosync.conf and any number of DRBD files, in any order.
-func (e *env) readPacemakerFiles(files []string, in *pacemaker.Input) error {
+func (e *env) readPacemakerFiles(ctx context.Context, files []string, in *pacemaker.Input) error {
 	texts := map[string][]byte{}
 	for _, file := range files {
-		text, err := e.readFileUpTo(file, cib.MaxFile)
+		text, err := untilCanceled(ctx, func() ([]byte, error) { return e.readFileUpTo(file, cib.MaxFile) })
 		if err != nil {
 			return err
 		}
-		if texts[file] = cib.Decode(text); !cib.IsXML(texts[file]) {
+		text = cib.Decode(text)
+		switch texts[file] = text; {
+		case !cib.IsXML(text) && !crm.IsConfig(text):
 			continue
+		case in.CIB != nil:
+			return api.Errorf(api.CodeUsage, "%s and %s both configure Pacemaker: specify one CIB, which is the same on all nodes", in.File, file)
+		case cib.IsXML(text):
+			in.CIB, err = cib.Read(text)
+		default:
+			in.CIB, err = crm.Read(ctx, text)
 		}
-		if in.CIB != nil {
-			return api.Errorf(api.CodeUsage, "%s and %s are both XML files: specify one CIB, which is the same on all nodes", in.File, file)
-		}
-		if in.CIB, err = cib.Read(texts[file]); err != nil {
+		if ctx.Err() != nil {
+			return errImportInterrupted
+		} else if err != nil {
 			return &api.Error{Code: api.CodeInvalid, What: "cannot read " + file, Why: err.Error(), Do: exportCIB}
 		}
 		in.File = file
 	}
 	if in.CIB == nil {
-		return &api.Error{Code: api.CodeInvalid, What: files[0] + " is not a CIB", Why: "it does not start with XML, and the text formats of pcs and crm are not supported", Do: exportCIB}
+		return &api.Error{Code: api.CodeInvalid, What: files[0] + " is not a CIB", Why: "it is neither XML nor the text of crm configure show, and the text of pcs is not supported", Do: exportCIB}
 	}
 	r := drbdReader{seen: map[string]bool{}}
 	for _, file := range files {

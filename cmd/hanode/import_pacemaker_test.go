@@ -1,11 +1,16 @@
 package main
 
 import (
+	"context"
+	"io"
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/text/encoding/unicode"
+
+	"github.com/hanode/hanode/internal/test/tier"
 )
 
 const cibSamples = "../../internal/admin/import/pacemaker/testdata/"
@@ -18,7 +23,7 @@ func TestImportPacemaker(t *testing.T) {
 	}
 	utf16, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(`<?xml version="1.0" encoding="UTF-16"?>` + strings.ReplaceAll(string(cib), "\n", "\r\n"))
 	f := w.keepalivedFiles("cib.xml", utf16, "drbd.conf", `include "/etc/drbd.d/*.res"; include "drbd.conf";`, "drbd.d/pages.res", "resource pages { protocol A; device /dev/drbd1; }",
-		"outside.conf", `include "../../etc/passwd";`, "broken.res", "resource r {\n", "crm.txt", "primitive ip IPaddr2")
+		"outside.conf", `include "../../etc/passwd";`, "broken.res", "resource r {\n", "pcs.txt", "Resources:\n Resource: ip (class=ocf provider=heartbeat type=IPaddr2)")
 
 	w.want(0, `mode = "async"`, "hanode volume adopt website/html --from /var/www/html", "import", "pacemaker", f[1], f[0], f[2])
 	w.want(0, `nodes = ["b", "web1", "spare"]`, "assumes protocol C", "import", "pacemaker", "--nodes", "b=web2.example.org", f[0])
@@ -33,5 +38,25 @@ func TestImportPacemaker(t *testing.T) {
 	w.want(2, "", "specify one corosync.conf", "import", "pacemaker", f[0], c[0], c[1])
 	if r := w.run("import", "pacemaker", "--json", cibSamples+"shared-disk.xml"); !strings.Contains(r.out, `"steps"`) || strings.Contains(r.out+r.errOut, "SECRET") {
 		t.Errorf("want steps and no secret:\n%s%s", r.out, r.errOut)
+	}
+}
+
+func TestAnImportEndsWhenItIsInterrupted(t *testing.T) {
+	w := newWorld(t)
+	stdin, writer := io.Pipe()
+	defer writer.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	var errOut strings.Builder
+	ended := make(chan int, 1)
+	go func() { ended <- run(ctx, w.env(stdin, io.Discard, &errOut), []string{"import", "pacemaker", "-"}) }()
+	io.WriteString(writer, "<cib>")
+	cancel()
+	select {
+	case status := <-ended:
+		if status != 1 || !strings.Contains(errOut.String(), "nothing was changed") {
+			t.Errorf("exit status %d:\n%s", status, &errOut)
+		}
+	case <-time.After(tier.Hang):
+		t.Fatal("the import continues")
 	}
 }

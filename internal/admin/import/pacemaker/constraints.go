@@ -15,6 +15,8 @@ type relation struct {
 	order       bool
 	score       int    // of an order: infinity if it is mandatory
 	promoted    bool   // it refers to the promoted role or the promote action of first
+	standby     bool   // it refers to the unpromoted role of first
+	stopsOnly   bool   // an order that says nothing about the start
 	unsupported string // why it cannot be converted
 }
 
@@ -27,7 +29,7 @@ type operand struct {
 // merges reports whether the relation puts both resources into one service.
 func (rel *relation) merges() bool {
 	single := func(r *resource) bool { return !slices.ContainsFunc(r.leaves, (*resource).everywhere) }
-	return !rel.order && rel.score == infinity && rel.unsupported == "" && single(rel.first) && single(rel.then)
+	return !rel.order && rel.score == infinity && rel.unsupported == "" && !rel.standby && single(rel.first) && single(rel.then)
 }
 
 // resolve returns the resources that an ID in a constraint stands for. It can name a resource, a tag or a template.
@@ -96,8 +98,13 @@ func (c *converter) readConstraints() {
 			all := operands(c.setMembers(e, set), role)
 			head, tail := all, all
 			if !isFalse(set.Get("sequential")) && len(all) > 0 {
-				for i := 1; i < len(all); i++ {
-					c.addRelations(e, set, all[i-1:i], all[i:i+1])
+				apart, _ := score(cmp.Or(set.Get("score"), e.Get("score")))
+				for i := 1; i < len(all) && c.work <= maxWork; i++ {
+					from := i - 1
+					if !order && apart < 0 { // Pacemaker separates all pairs, not only neighbors
+						from = 0
+					}
+					c.addRelations(e, set, all[from:i], all[i:i+1])
 				}
 				head, tail = all[:1], all[len(all)-1:]
 			}
@@ -147,11 +154,13 @@ func (rel *relation) readOrder(set *element, firstAction, thenAction string) {
 	}
 	starts := func(action string) bool { return action == "" || action == "start" || action == "promote" }
 	stops := func(action string) bool { return action == "stop" || action == "demote" }
+	asymmetric := isFalse(rel.Get("symmetrical"))
 	switch {
 	case kind == "serialize":
 		rel.unsupported = "hanode cannot serialize the actions of different services"
 	case stops(firstAction) && stops(thenAction):
 		rel.first, rel.then, rel.promoted = rel.then, rel.first, thenAction == "demote"
+		rel.stopsOnly = asymmetric
 	case !starts(firstAction) || !starts(thenAction):
 		rel.unsupported = "hanode cannot order the start of one resource and the stop of another"
 	}
@@ -163,6 +172,8 @@ func (rel *relation) readColocation(set *element, firstRole, thenRole string) {
 	switch {
 	case attribute != "" && attribute != "#uname":
 		rel.unsupported = "hanode has no node attributes to colocate by"
+	case oneOf(firstRole, "slave unpromoted") && rel.score > 0 && len(ofKind(rel.first.leaves, kindDatabase)) > 0:
+		rel.standby = true
 	case oneOf(firstRole, "slave unpromoted stopped") || oneOf(thenRole, "slave unpromoted stopped"):
 		rel.unsupported = "hanode cannot place a service relative to a standby"
 	case rel.score != infinity && rel.score != -infinity:
@@ -193,18 +204,25 @@ func (c *converter) relate() {
 func (c *converter) relateOne(rel *relation) fate {
 	firsts, thens := rel.first.members(), rel.then.members()
 	if len(firsts) == 0 || len(thens) == 0 {
-		return notNeeded("fence devices and connectivity checks are not placed or started like services")
+		return notNeeded("it refers to a fence device, a connectivity check or a clone that the spec does not need")
 	}
 	first, then := firsts[len(firsts)-1], thens[0]
 	a, b := first.service, then.service
-	if a != b && rel.score == infinity {
-		b.needs = append(b.needs, dependency{a, rel.element})
+	if a != b && (rel.score == infinity && !rel.stopsOnly || rel.standby) {
+		a.dependents = append(a.dependents, dependent{b, rel.element})
 	}
 	if rel.unsupported != "" {
 		return missing(rel.unsupported)
 	}
 	name := convert.Quote(b.name)
 	switch {
+	case rel.standby && a != b:
+		b.reads = a
+		return fate{convert.Otherwise, "readers in service " + name + ", which runs on the primary's node while no standby is current"}
+	case rel.standby:
+		return missing("other constraints require these resources to run on one node")
+	case rel.stopsOnly && a == b:
+		return fate{convert.Otherwise, "service " + name + " always stops in the reverse order of its start"}
 	case rel.order && a == b:
 		asymmetric := isFalse(rel.Get("symmetrical"))
 		if then.kind == kindAddress || first.kind == kindAddress && then.kind != kindProcess || first.kind == kindProcess && then.replica != nil {
@@ -216,8 +234,20 @@ func (c *converter) relateOne(rel *relation) fate {
 		return fate{convert.Carried, "the start order in service " + name}
 	case rel.order && slices.Contains(b.requires, a):
 		return fate{convert.Otherwise, "service " + name + " requires " + convert.Quote(a.name) + ", but it is not restarted with it"}
+	case rel.order && b.reads == a:
+		return fate{convert.Carried, "readers in service " + name}
+	case rel.order && (rel.score != infinity || rel.stopsOnly):
+		return missing("the only order between services is a mandatory start order. Add after to service " + name + " if it should wait")
+	case rel.order && then.everywhere():
+		return missing("a service that runs everywhere cannot wait for another with after")
+	case rel.order && first.everywhere():
+		b.requires = append(b.requires, a)
+		return fate{convert.Otherwise, "service " + name + " requires " + convert.Quote(a.name) + " on its own node, and is not restarted with it"}
 	case rel.order:
-		return missing("hanode has no start order between services that can run on different nodes")
+		if !slices.Contains(b.after, a) {
+			b.after = append(b.after, a)
+		}
+		return fate{convert.Otherwise, "service " + name + " starts after " + convert.Quote(a.name) + ", but it is not restarted with it"}
 	case a == b && rel.score == infinity:
 		return fate{convert.Carried, "both resources are in service " + name}
 	case a == b:

@@ -39,7 +39,7 @@ func (c *converter) diagnose() {
 			switch {
 			case r.kind == kindDRBD:
 				c.diagnoseDRBD(r)
-			case r.kind == kindFilesystem && r.replica != nil:
+			case r.kind == kindFilesystem && r.replica != nil && r.replica.class == "ocf":
 				c.diagnoseMount(r)
 			}
 		}
@@ -80,7 +80,9 @@ func (c *converter) diagnoseFencing() {
 }
 
 func (c *converter) diagnoseDRBD(r *resource) {
-	if !r.promotable() {
+	if r.class == "heartbeat" {
+		return
+	} else if !r.promotable() {
 		c.find(c.at(r.element), broken, r.id+" is not in a promotable clone, so Pacemaker never makes it Primary", "pcs resource promotable "+shellWord(r.id)+" notify=true")
 	} else if !isTrue(r.meta.value("notify")) {
 		c.find(c.at(r.clone().element), risky, r.clone().id+" does not set notify=true, which the DRBD agent requires", "pcs resource meta "+shellWord(r.clone().id)+" notify=true")

@@ -74,6 +74,8 @@ func (c *converter) propertyFate(name, value string) fate {
 
 func nodeAttributeFate(name, value string) fate {
 	switch {
+	case strings.HasSuffix(name, "-data-status") || strings.HasPrefix(name, "master-"):
+		return notNeeded("an agent records the state of its replica in it, and hanode keeps its own record")
 	case oneOf(name, "standby maintenance") && !isTrue(value):
 		return notNeeded("it is disabled")
 	case oneOf(name, "standby maintenance"):
@@ -111,7 +113,7 @@ var filesystemParameters = byName(map[string]fate{
 var fenceParameters = byName(map[string]fate{
 	"delay pcmk_delay_base pcmk_delay_max": notNeeded("only the side with a quorum fences, so two nodes cannot fence each other"),
 	`pcmk_action_limit pcmk_host_check pcmk_list_timeout pcmk_list_retries pcmk_monitor_timeout pcmk_monitor_retries pcmk_status_timeout
-	 pcmk_status_retries pcmk_reboot_retries pcmk_off_retries pcmk_off_timeout pcmk_on_timeout pcmk_reboot_timeout`: notNeeded("hanode has one timeout for all actions, and retries automatically"),
+	 pcmk_status_retries pcmk_reboot_retries pcmk_off_retries pcmk_off_timeout pcmk_on_timeout pcmk_reboot_timeout stonith-timeout`: notNeeded("hanode has one timeout for all actions, and retries automatically"),
 	"action option":  missing("hanode sends off, status and on itself. Set action in the fence_device block"),
 	"missing_as_off": missing("a wrong plug would count as a node that is off"),
 })

@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/internal/admin/import/convert"
 	"github.com/hanode/hanode/internal/base/lazyregexp"
@@ -101,7 +103,7 @@ func (c *converter) fenceAction(r *resource) *element {
 }
 
 func (c *converter) fenceTimeout(r *resource) *element {
-	return cmp.Or(r.params.get("pcmk_off_timeout", "pcmk_reboot_timeout"), c.properties.get("fencing-timeout", "stonith-timeout"))
+	return cmp.Or(r.params.get("pcmk_off_timeout", "pcmk_reboot_timeout", "stonith-timeout"), c.properties.get("fencing-timeout", "stonith-timeout"))
 }
 
 // passedToAgent reports whether a parameter of a STONITH resource remains a parameter of its agent.
@@ -111,6 +113,9 @@ func passedToAgent(name string) bool {
 
 func (c *converter) device(r *resource) *device {
 	d := &device{resource: r, plugs: map[*node]string{}, levels: map[int][]*node{}}
+	if r.agent == "external/ipmi" && c.fencingEnabled() {
+		c.replaceIPMIPlugin(r)
+	}
 	switch {
 	case !c.fencingEnabled():
 		r.refuse("fencing is disabled in Pacemaker, so the import does not let hanode power off nodes")
@@ -129,6 +134,7 @@ func (c *converter) device(r *resource) *device {
 		d.text += "test_every = " + convert.Duration(min(max(all[0].interval(), 5*time.Second), 7*day)) + "\n"
 	}
 	params := map[string]string{}
+	maps.Copy(params, r.addedParams)
 	for _, name := range keys(r.params) {
 		switch value := r.params.value(name); {
 		case !passedToAgent(name):
@@ -158,6 +164,25 @@ func (c *converter) device(r *resource) *device {
 	}
 	d.text = fmt.Sprintf("action = %q\n", action) + d.text
 	return d
+}
+
+// replaceIPMIPlugin turns the Linux-HA plug-in external/ipmi into fence_ipmilan, which runs the same ipmitool.
+func (c *converter) replaceIPMIPlugin(r *resource) {
+	old := r.params
+	if !oneOf(cmp.Or(old.value("interface"), "lan"), "lan lanplus") || old.value("passwd_method") == "file" {
+		return
+	}
+	r.agent, r.params = "fence_ipmilan", options{}
+	renamed := map[string]string{"hostname": "pcmk_host_list", "ipaddr": "ip", "userid": "username", "passwd": "password", "priv": "privlvl", "ipmitool": "ipmitool_path"}
+	for _, name := range keys(old) {
+		if oneOf(name, "interface passwd_method") || name == "hostname" && old["pcmk_host_list"] != nil {
+			c.tell(old[name], convert.Otherwise, "fence_ipmilan has its own parameters for this")
+		} else {
+			r.params[cmp.Or(renamed[name], name)] = old[name]
+		}
+	}
+	r.addedParams = map[string]string{"lanplus": map[bool]string{true: "1", false: "0"}[old.value("interface") == "lanplus"]}
+	c.tell(r.element, convert.Otherwise, "fence_ipmilan from the package fence-agents replaces the plug-in. Test it with hanode fence test")
 }
 
 func (c *converter) maySwitchOn(r *resource) error {
@@ -286,7 +311,15 @@ func (c *converter) fenceMode(s *service) {
 	case s.needsFence != nil:
 		s.keys.WriteString("fence = \"required\"\n")
 		if unfenced >= 0 && len(s.nodes) > 1 {
-			s.block(s.needsFence.element, "the effect of "+s.needsFence.id+" can outlast its processes, which needs power fencing, and no fence device was converted for "+s.nodes[unfenced].name)
+			r := s.needsFence
+			why := "the effect of " + r.id + " can outlast its processes, which needs power fencing, and no fence device was converted for " + s.nodes[unfenced].name
+			if r.kind == kindGuest {
+				why += ". To run the guest without one, see hanode spec example vm"
+			} else if r.kind == kindProcess && !cluster.ClassifyAgent(r.provider+":"+r.agent, nil).Known {
+				why = "hanode does not know the agent of " + r.id + ", so it needs power fencing, and no fence device was converted for " + s.nodes[unfenced].name +
+					`. If the agent only starts processes, set effect = "processes" and remove fence`
+			}
+			s.block(r.element, why)
 		}
 	case unfenced < 0 && len(s.nodes) > 1:
 		s.keys.WriteString("fence = \"try\"\n")

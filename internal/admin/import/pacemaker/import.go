@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/internal/admin/import/cib"
 	"github.com/hanode/hanode/internal/admin/import/convert"
 	"github.com/hanode/hanode/internal/admin/import/corosync"
@@ -71,6 +72,9 @@ type converter struct {
 	drbd        drbdConfig
 	fenceBlocks []string
 	fenced      map[*node]bool
+	nfsRoot     *resource // a cloned export with fsid=0
+	nfsCount    int       // the services with NFS-Ganesha
+	targetCount int       // the services with tgtd
 	steps       []Step
 	work        int // see spend
 }
@@ -96,6 +100,7 @@ func Import(in Input) (*Result, error) {
 	if len(c.primitives) > MaxResources {
 		return nil, fmt.Errorf("it has more than %d resources, which is the limit of one import", MaxResources)
 	}
+	c.omitHelpers()
 	c.readConstraints()
 	if c.work > maxWork {
 		return nil, errTooComplex
@@ -103,12 +108,18 @@ func Import(in Input) (*Result, error) {
 	c.formServices()
 	c.fenceDevices()
 	for _, s := range c.services {
+		c.omitDisabled(s)
 		c.storage(s)
+		c.chooseServers(s)
 	}
 	c.relate()
 	c.locations()
+	size := 0
 	for _, s := range c.services {
 		c.convert(s)
+		if size += s.body.Len(); size > spec.MaxSource {
+			return nil, errTooLarge
+		}
 	}
 	c.diagnose()
 	if c.work > maxWork {

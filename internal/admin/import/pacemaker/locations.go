@@ -12,6 +12,7 @@ import (
 // locations turns location constraints into the nodes of each service.
 func (c *converter) locations() {
 	allowed := map[*resource]map[*node]bool{} // for an opt-in cluster
+	banned := map[*resource]map[*node]bool{}  // in any role
 	for _, e := range c.config.Child("constraints").All("rsc_location") {
 		subjects := append(c.subjects(e), c.matching(e)...)
 		var services []*service
@@ -34,7 +35,8 @@ func (c *converter) locations() {
 			c.tellAll(e, convert.NotNeeded, "it places no service. Any other node can run a fence agent, and a check runs with its service")
 			continue
 		}
-		e.Get("role") // only DRBD is promoted, and its promoted role is where the service runs
+		// The promoted role is where the service runs. A ban of that role alone leaves the replica.
+		promoted := isPromoted(e.Get("role")) || slices.ContainsFunc(e.All("rule", "resource_set"), func(x *element) bool { return isPromoted(x.Get("role")) })
 		if oneOf(e.Get("resource-discovery"), "never exclusive") {
 			c.add(c.at(e), convert.NotNeeded, "resource-discovery of "+describe(e), "hanode probes only the nodes of a service")
 		}
@@ -47,9 +49,9 @@ func (c *converter) locations() {
 			}
 			for _, r := range members {
 				if allowed[r] == nil {
-					allowed[r] = map[*node]bool{}
+					allowed[r], banned[r] = map[*node]bool{}, map[*node]bool{}
 				}
-				allowed[r][n] = true
+				allowed[r][n], banned[r][n] = true, banned[r][n] || points < 0 && !promoted
 			}
 		}
 	}
@@ -61,6 +63,11 @@ func (c *converter) locations() {
 		}
 		if r.kind == kindPing {
 			c.tellAll(r.outermost().element, f.kind, f.how)
+		} else if r.kind == kindRedundant && !r.placed() {
+			c.tellAll(r.outermost().element, r.instead.kind, r.instead.how)
+			if k := r.clone(); len(k.members()) == 0 && len(k.leaves) > 1 {
+				c.tellAll(k.element, convert.NotNeeded, "the spec needs none of its resources")
+			}
 		}
 	}
 	symmetric := c.properties.get("symmetric-cluster")
@@ -75,6 +82,11 @@ func (c *converter) locations() {
 		slices.SortStableFunc(s.nodes, func(a, b *node) int { return cmp.Compare(s.scores[b], s.scores[a]) })
 		if len(s.nodes) == 0 {
 			s.block(s.origin.element, "no node is allowed to run it")
+		}
+		for _, r := range s.members {
+			if r.replicates() {
+				c.accountReplicas(r, func(n *node) bool { return !banned[r][n] && (allowed[r][n] || !isFalse(symmetric.Get("value"))) })
+			}
 		}
 	}
 }
@@ -126,7 +138,7 @@ func (c *converter) nodeScores(e *element, services []*service) map[*node]int {
 		}
 		rule.Get("role")
 		points, ok := score(rule.Get("score"))
-		if ok && points == -infinity && c.pingCheck(rule, services) {
+		if ok && points == -infinity && c.pingCheck(rule, services) || c.followsStandby(rule, services) {
 			continue
 		}
 		var matches []*node

@@ -50,20 +50,28 @@ func document(property, resources, constraints, more string) string {
 <resources>` + resources + "</resources>\n<constraints>" + constraints + "</constraints>" + more + "</configuration></cib>"
 }
 
+func replica(list ...string) string {
+	return wrap("master", "ms", ocf("r", "linbit:drbd", "drbd_resource=r0"), meta(list...))
+}
+
+const (
+	onDRBD  = `<rsc_colocation rsc="g" with-rsc="ms" with-rsc-role="Master" score="INFINITY"/><rsc_order first="ms" first-action="promote" then="g" then-action="start"/>`
+	comment = "\n# service "
+)
+
+var allFenced = stonith("f", "pcmk_host_list=a b c")
+
+// meaning is a configuration, and what its import must and must not print.
+type meaning struct {
+	name, property, resources, constraints, more, res string
+	want, not                                         []string // with runs of spaces reduced to one
+}
+
 func TestMeaning(t *testing.T) {
-	replica := func(list ...string) string {
-		return wrap("master", "ms", ocf("r", "linbit:drbd", "drbd_resource=r0"), meta(list...))
-	}
 	mount := func(list ...string) string {
 		return ocf("fs", "heartbeat:Filesystem", append(list, "directory=/srv/it's")...)
 	}
-	const onDRBD = `<rsc_colocation rsc="g" with-rsc="ms" with-rsc-role="Master" score="INFINITY"/><rsc_order first="ms" first-action="promote" then="g" then-action="start"/>`
-	const comment = "\n# service "
-	allFenced := stonith("f", "pcmk_host_list=a b c")
-	for _, tc := range []struct {
-		name, property, resources, constraints, more, res string
-		want, not                                         []string // in the output, with runs of spaces reduced to one
-	}{
+	requireMeanings(t, []meaning{
 		{name: "a negative score bans", resources: unit("x"), constraints: location("x", "a", "-1") + location("x", "c", "5"), want: []string{`nodes = ["c", "b"]`, `failback = "automatic"`}},
 		{name: "a ban overrides INFINITY", resources: unit("x"), constraints: location("x", "a", "INFINITY") + location("x", "a", "-INFINITY"), want: []string{`nodes = ["b", "c"]`}},
 		{name: "a forgotten ban", resources: unit("x"), constraints: `<rsc_location id="cli-ban-x" rsc="x" node="a" score="-INFINITY"/>`,
@@ -86,7 +94,7 @@ func TestMeaning(t *testing.T) {
 		{name: "nor is what depends on it", resources: unit("x", meta("is-managed=false")) + unit("y"), constraints: `<rsc_order first="x" then="y"/>`, want: []string{comment + `"y"`}},
 		{name: "a ticket", resources: unit("x"), constraints: `<rsc_ticket rsc="x" ticket="t"/>`, want: []string{comment, "two sites at once"}},
 		{name: "two primaries", resources: replica("master-max=2") + wrap("group", "g", mount("device=/dev/drbd0"), unit("x")), constraints: onDRBD, want: []string{comment, "dual-primary"}},
-		{name: "a raw DRBD device", resources: replica() + wrap("group", "g", unit("x")), constraints: onDRBD, want: []string{comment, "not block devices"}},
+		{name: "a raw DRBD device", resources: replica() + wrap("group", "g", unit("x")), constraints: onDRBD, want: []string{comment, "cannot tell how to store"}},
 		{name: "a read-only mount", resources: replica() + wrap("group", "g", mount("device=/dev/drbd0", "options=ro")), constraints: onDRBD, want: []string{comment}},
 		{name: "protocol A", resources: replica() + wrap("group", "g", mount("device=/dev/drbd0")), constraints: onDRBD, res: "common { protocol C; } resource r0 { net { protocol A; } }",
 			want: []string{"\n mode = \"async\"", "loses acknowledged writes", `'/srv/it'\''s/'`}, not: []string{"is not ordered", "is not colocated"}},
@@ -101,13 +109,17 @@ func TestMeaning(t *testing.T) {
 		{name: "a level needs all of its devices", resources: allFenced + stonith("g") + unit("x"), more: `<fencing-topology><fencing-level target="a" index="1" devices="f,g"/></fencing-topology>`,
 			want: []string{`nodes = ["b", "c"]`}, not: []string{"fence ="}},
 		{name: "passwords", resources: stonith("f", "pcmk_host_list=a", "password=SECRET", "snmp_priv_passwd=SECRET", "api_url=https://u:SECRET@h/", "ipmitool_path=ipmitool -P SECRET") +
-			stonith("g", "password=SECRET") + ocf("db", "heartbeat:mysql", "test_passwd=SECRET"), res: "resource r { net { sharedsecret SECRET; shared_secrte SECRET; cram-hmac-alg sha1 shared-secret SECRET; } }",
+			stonith("g", "password=SECRET") + ocf("db", "heartbeat:mysql", "test_passwd=SECRET", "replication_passwd=SECRET"), res: "resource r { net { sharedsecret SECRET; shared_secrte SECRET; cram-hmac-alg sha1 shared-secret SECRET; } }",
 			want: []string{"secrets_file", comment + `"db"`}, not: []string{"SECRET"}},
 		{name: "an agent that needs Pacemaker", resources: ocf("db", "heartbeat:galera"), want: []string{comment, "crm_attribute"}},
 		{name: "a host address without an interface", resources: ocf("x", "heartbeat:IPaddr2", "ip=192.0.2.5", "cidr_netmask=32"), want: []string{`vip "192.0.2.5/24"`, "is a guess"}, not: []string{comment}},
 		{name: "one address twice", resources: ocf("x", "heartbeat:IPaddr2", "ip=192.0.2.5") + ocf("y", "heartbeat:IPaddr2", "ip=192.0.2.5"), want: []string{"\nservice \"x\"", comment + `"y"`}},
 		{name: "text stays text", resources: ocf("x&#10;y", "heartbeat:Dummy", "state=${a}&quot;&#10;}"), want: []string{`"$${a}\"\n}"`}},
-	} {
+	})
+}
+
+func requireMeanings(t *testing.T, cases []meaning) {
+	for _, tc := range cases {
 		t.Run(tc.name, func(t *testing.T) {
 			s := sample{tc.name, document(tc.property, tc.resources, tc.constraints, tc.more), tc.res}
 			got := "\n" + render(mustImport(t, parse(t, s.xml, s.res)))

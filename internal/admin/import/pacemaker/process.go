@@ -18,31 +18,63 @@ func (c *converter) process(s *service, r *resource) {
 	var text string
 	f := fate{kind: convert.Carried}
 	switch r.class {
-	case "systemd", "service":
-		unit := r.agent
-		if i := strings.LastIndexByte(unit, '.'); i < 0 || !oneOf(unit[i+1:], "service socket mount timer path target") {
-			unit += ".service"
+	case "systemd", "service", "lsb", "upstart":
+		unit := r.unit()
+		if strings.Contains(unit, "/") {
+			r.refuse("systemd has units only for the init scripts in /etc/init.d. Install the script there, or write a process with start")
 		}
-		if text = "systemd = " + convert.Quote(unit) + "\n"; r.class == "service" {
-			f = fate{convert.Otherwise, ", which assumes that the service is a systemd unit"}
+		if text = "systemd = " + convert.Quote(unit) + "\n"; r.class != "systemd" {
+			f = fate{convert.Otherwise, ", which runs the systemd unit of the same name. hanode apply refuses a unit that leaves no process running"}
 		}
 		for _, name := range keys(r.params) {
 			c.tell(r.params[name], convert.NotNeeded, "Pacemaker passes no parameters to a systemd unit")
 		}
 	case "ocf":
 		text, f = c.agent(s, r)
-	case "lsb":
-		r.refuse("hanode does not run init scripts directly. Write a process with start or systemd, as the guide on systemd units shows")
 	default:
 		r.refuse("hanode does not run resources of the class " + convert.Quote(r.class))
 	}
 	if r.why != "" {
 		return
 	}
+	if r.kind == kindGuest && s.images != nil {
+		file := shellWord(cmp.Or(r.params.value("config", "xmfile"), "FILE"))
+		s.setup = append(s.setup, Step{"On every node of " + s.name + ", replace each DRBD device or logical volume in the definition of " + oneLine(r.id) +
+			" with its file in " + s.images.dir + ", as a raw disk.", []string{"editor " + file}})
+	}
 	r.name, s.processes[r] = s.label("process", r.id), true
 	process := "process " + convert.Quote(r.name)
 	s.write(r, process+" {\n"+text+c.operationKeys(s, r, process)+"}")
 	c.tell(r.element, f.kind, process+f.how)
+}
+
+// link converts the agent symlink to a pair of hooks. A link into a volume may outlast a failure, because the volume is fenced.
+func (c *converter) link(s *service, r *resource) {
+	argv := []string{"/usr/bin/env", "OCF_ROOT=/usr/lib/ocf"}
+	for _, name := range []string{"link", "target", "backup_suffix"} {
+		argv = append(argv, "OCF_RESKEY_"+name+"="+r.params.value(name))
+	}
+	var hooks []string
+	for _, h := range [][2]string{{"before-start", "start"}, {"after-stop", "stop"}} {
+		hooks = append(hooks, fmt.Sprintf("hook %q {\nat = %q\nexec = %s\n}", s.label("hook", h[1]+"-"+r.id), h[0],
+			convert.QuoteList(append(argv, "/usr/lib/ocf/resource.d/heartbeat/symlink", h[1]))))
+	}
+	s.write(r, strings.Join(hooks, "\n\n"))
+	c.tell(r.element, convert.Otherwise, "hooks run the agent before the first process starts and after the last has stopped, so the link needs no power fencing")
+	c.carry(r, "the hooks of service "+convert.Quote(s.name), "link", "target", "backup_suffix")
+	c.parameterFates(r, nil)
+	c.skipOperations(r, "hooks are not monitored")
+}
+
+// unit returns the systemd unit of a resource. systemd names the unit of an init script after the script, without the suffix .sh.
+func (r *resource) unit() string {
+	if r.class == "lsb" {
+		return strings.TrimSuffix(strings.TrimPrefix(r.agent, "/etc/init.d/"), ".sh") + ".service"
+	}
+	if i := strings.LastIndexByte(r.agent, '.'); i < 0 || !oneOf(r.agent[i+1:], "service socket mount timer path target") {
+		return r.agent + ".service"
+	}
+	return r.agent
 }
 
 // agent returns the keys of a process that is an OCF agent.
@@ -55,6 +87,8 @@ func (c *converter) agent(s *service, r *resource) (text string, f fate) {
 		params[name] = e.Get("value")
 	}
 	switch class := cluster.ClassifyAgent(agent, params); {
+	case agent == "rabbitmq:rabbitmq-server": // it only starts the server
+		text = "effect = \"processes\"\n"
 	case class.Refused != "":
 		r.refuse("hanode cannot run " + agent + ", because " + class.Refused + ". Instead, " + class.Instead)
 	case class.Effect == cluster.EffectPersistent && r.everywhere():
@@ -65,8 +99,14 @@ func (c *converter) agent(s *service, r *resource) (text string, f fate) {
 	if r.why != "" {
 		return "", f
 	}
+	if r.kind == kindProcess && r.agent == "iSCSILogicalUnit" { // OCF_RESOURCE_INSTANCE, from which the agent derives them, changes
+		params["scsi_id"], params["scsi_sn"] = r.diskIdentity()
+	}
 	for _, name := range keys(params) {
-		if e := r.params[name]; params[name] != "" && (isSecret(name, params[name]) || params[name] == cibSecret) {
+		if e := r.params[name]; agent == "heartbeat:mysql" && name == "test_passwd" {
+			delete(params, name)
+			c.tell(e, convert.Missing, "without this password, the monitor runs no query. Add a check with mysql and password_file")
+		} else if params[name] != "" && (isSecret(name, params[name]) || params[name] == cibSecret) {
 			delete(params, name)
 			c.tell(e, convert.Missing, "it contains a password, and everyone who can read the spec would see it. Use a file that the agent reads, or add it to params yourself")
 			s.block(e, r.id+" needs the parameter "+name+", which contains a password")
@@ -74,7 +114,7 @@ func (c *converter) agent(s *service, r *resource) (text string, f fate) {
 			c.tell(e, convert.Carried, "params of the agent "+agent)
 		}
 	}
-	if text = "ocf = " + convert.Quote(agent) + "\n"; len(params) > 0 {
+	if text = "ocf = " + convert.Quote(agent) + "\n" + text; len(params) > 0 {
 		text += "params = " + quoteMap(params) + "\n"
 	}
 	return text, f

@@ -84,7 +84,7 @@ func describe(e *element) string {
 
 var (
 	secretName  = lazyregexp.New(`(?i)(^|[_-])(pass|pw|pwd|psk|key|kg|credentials?)$`)
-	secretValue = lazyregexp.New(`(?i)://[^/@\s]*:[^/\s]*@|(passw(or)?d|secret|token|pwd)\s*[= ]\s*\S|(^|\s)(sshpass\s|-P\s*[^\s\d])`)
+	secretValue = lazyregexp.New(`(?i)://[^/@\s]*:[^/\s]*@|(passw(or)?d|secret|token|pwd)\s*[= ]\s*\S|(^|\s)(sshpass\s|(?-i:-P)\s*[^\s\d]|-p\s*[^\s\d/])`)
 )
 
 // isSecret reports whether a parameter is a password, or has one inside a URL or a command line.
@@ -151,6 +151,8 @@ func (c *converter) reportOption(e *element) {
 	case owner == nil:
 	case owner.Name == "node":
 		f = nodeAttributeFate(name, e.Get("value"))
+	case set == "instance_attributes" && oneOf(name, "target-role is-managed"):
+		f = notNeeded(unused)
 	case set == "instance_attributes" && oneOf(owner.Name, "template group clone master"):
 		f = fate{convert.NotNeeded, "no converted resource inherits this parameter"}
 	case set == "meta_attributes" && oneOf(owner.Name, "op op_defaults"):

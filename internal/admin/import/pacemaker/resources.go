@@ -25,10 +25,14 @@ type resource struct {
 	why                    string // why it cannot be converted
 	after                  []*resource
 	service                *service
-	leader                 *resource // see together
-	replica                *resource // of a file system or volume group: the DRBD resource below it
-	name                   string    // of its block
-	checked                bool      // of a ping resource: it has become a check
+	leader                 *resource         // see together
+	replica                *resource         // of a file system, LUN or volume group: the DRBD resource below it
+	usage                  usage             // of a DRBD resource or volume group
+	replicas               map[*node]bool    // of a DRBD resource; nil: unknown
+	addedParams            map[string]string // of a fence device whose agent is replaced
+	instead                fate              // of kindRedundant
+	name                   string            // of its block
+	checked                bool              // of a ping resource: it has become a check
 }
 
 // kind is what a primitive becomes.
@@ -42,7 +46,25 @@ const (
 	kindDRBD
 	kindFence
 	kindPing
+	kindGuest // a virtual machine
+	kindTarget
+	kindLUN
+	kindNFSServer
+	kindExport
+	kindDatabase  // PostgreSQL with streaming replication
+	kindRedundant // it has no counterpart, and its service works without one
 )
+
+// agentKinds has the OCF agents that do not simply become a process.
+var agentKinds = map[string]kind{
+	"heartbeat:IPaddr2": kindAddress, "heartbeat:IPaddr": kindAddress, "heartbeat:IPv6addr": kindAddress,
+	"heartbeat:Filesystem": kindFilesystem, "heartbeat:LVM": kindVolumeGroup, "heartbeat:LVM-activate": kindVolumeGroup,
+	"linbit:drbd": kindDRBD, "heartbeat:drbd": kindDRBD,
+	"pacemaker:ping": kindPing, "pacemaker:pingd": kindPing, "heartbeat:pingd": kindPing,
+	"heartbeat:VirtualDomain": kindGuest, "heartbeat:Xen": kindGuest,
+	"heartbeat:iSCSITarget": kindTarget, "heartbeat:iSCSILogicalUnit": kindLUN,
+	"heartbeat:nfsserver": kindNFSServer, "heartbeat:exportfs": kindExport,
+}
 
 func (r *resource) isClone() bool { return r.Name == "clone" || r.Name == "master" }
 
@@ -66,14 +88,30 @@ func (r *resource) promotable() bool {
 	return k != nil && (k.Name == "master" || isTrue(k.own.value("promotable")))
 }
 
-// everywhere reports whether a primitive runs on several nodes. The promoted role of DRBD runs on one.
-func (r *resource) everywhere() bool { return r.clone() != nil && r.kind != kindDRBD }
+// replicates reports whether a primitive has a replica on each node, and a promoted role on one.
+func (r *resource) replicates() bool { return r.kind == kindDRBD || r.kind == kindDatabase }
+
+// everywhere reports whether a primitive is active on several nodes.
+func (r *resource) everywhere() bool { return r.clone() != nil && !r.replicates() }
+
+// placed reports whether a primitive belongs in a service.
+func (r *resource) placed() bool {
+	return r.kind != kindFence && r.kind != kindPing && (r.kind != kindRedundant || !r.everywhere())
+}
+
+// isUnit reports whether a primitive is one of the given init scripts or systemd units.
+func (r *resource) isUnit(names string) bool {
+	return oneOf(r.class, "lsb systemd service upstart") && oneOf(strings.TrimSuffix(r.agent, ".service"), names)
+}
+
+// omit marks a primitive as redundant.
+func (r *resource) omit(f fate) { r.kind, r.instead = kindRedundant, f }
 
 func (r *resource) refuse(why string) { r.why = cmp.Or(r.why, why) }
 
 func (c *converter) readResources(in *element, parent *resource) {
 	for _, e := range in.All("primitive", "group", "clone", "master", "bundle") {
-		r := &resource{element: e, id: e.Get("id"), parent: parent, own: options{}, params: options{}}
+		r := &resource{element: e, id: e.Get("id"), parent: parent, own: options{}, params: options{}, usage: usage{named: map[string]bool{}}}
 		if r.id == "" || c.resources[r.id] != nil {
 			c.tellAll(e, convert.Missing, "the resource has no ID, or the ID of another resource")
 			continue
@@ -89,6 +127,12 @@ func (c *converter) readResources(in *element, parent *resource) {
 				r.template = t
 				r.own, r.params = r.own.inherit(c.options("meta_attributes", t)), r.params.inherit(c.options("instance_attributes", t))
 				c.tell(t, convert.Carried, "its settings apply to each resource that uses it")
+			}
+		}
+		for _, name := range []string{"target-role", "is-managed"} { // Pacemaker 1 also reads them among the parameters
+			if pair := r.params[name]; pair != nil {
+				r.own[name] = cmp.Or(r.own[name], pair)
+				delete(r.params, name)
 			}
 		}
 		inherited := c.defaults
@@ -119,22 +163,20 @@ func (c *converter) classify(r *resource) {
 		r.refuse(otherElements["bundle"].how)
 	case r.class == "stonith":
 		r.kind = kindFence
-	case r.class != "ocf":
-	case oneOf(name, "heartbeat:IPaddr2 heartbeat:IPaddr heartbeat:IPv6addr"):
-		r.kind = kindAddress
-	case name == "heartbeat:Filesystem":
-		r.kind = kindFilesystem
-	case oneOf(name, "heartbeat:LVM heartbeat:LVM-activate"):
-		r.kind = kindVolumeGroup
-	case oneOf(name, "linbit:drbd heartbeat:drbd"):
+	case r.class == "heartbeat" && r.agent == "drbddisk":
 		r.kind = kindDRBD
-	case oneOf(name, "pacemaker:ping pacemaker:pingd heartbeat:pingd"):
-		r.kind = kindPing
+	case r.isUnit("nfs nfs-server nfs-kernel-server nfsserver"):
+		r.kind = kindNFSServer
+	case r.class != "ocf":
+	case oneOf(name, "heartbeat:pgsql heartbeat:pgsqlms") && r.promotable():
+		r.kind = kindDatabase
+	default:
+		r.kind = agentKinds[name]
 	}
 	if r.own["remote-node"] != nil {
 		r.refuse("hanode has no equivalent of nodes that run inside a resource (remote-node)")
 	}
-	if r.promotable() && r.kind != kindDRBD {
+	if r.promotable() && !r.replicates() {
 		r.refuse("hanode does not call the promote action of an agent. Keep the data on a volume, or write a process with standby = \"hot\" and promote")
 	}
 	for _, owner := range []*element{r.element, r.template} {
@@ -157,7 +199,7 @@ func (r *resource) root() *resource {
 
 // members returns the primitives of r that belong in a service.
 func (r *resource) members() []*resource {
-	return slices.DeleteFunc(slices.Clone(r.leaves), func(p *resource) bool { return p.kind == kindFence || p.kind == kindPing })
+	return slices.DeleteFunc(slices.Clone(r.leaves), func(p *resource) bool { return !p.placed() })
 }
 
 // formServices combines the primitives that must run on one node, and orders them.
@@ -185,14 +227,14 @@ func (c *converter) formServices() {
 		case len(a) == 0 || len(b) == 0:
 		case rel.merges():
 			together(a[0], b[0])
-		case rel.order && rel.unsupported == "":
+		case rel.order && rel.unsupported == "" && !rel.stopsOnly:
 			b[0].after = append(b[0].after, a[len(a)-1])
 		}
 	}
 	c.matchDevices()
 	byRoot, used := map[*resource]*service{}, map[string]bool{}
 	for _, r := range c.primitives {
-		if r.kind == kindFence || r.kind == kindPing {
+		if !r.placed() {
 			continue
 		}
 		if byRoot[r.root()] == nil {
@@ -235,18 +277,19 @@ func (s *service) sortMembers() {
 	s.members = sorted
 }
 
-// namesake returns the resource that names the service: its first group, or else its last process.
+// namesake returns the resource that names the service: its first group, or else its first program.
 func (s *service) namesake() *resource {
-	best := s.members[len(s.members)-1]
 	for _, r := range s.members {
-		if r.parent != nil && r.parent.Name == "group" {
+		if r.parent != nil && r.parent.Name == "group" && r.kind != kindDRBD {
 			return r.parent
 		}
-		if r.kind == kindProcess {
-			best = r
+	}
+	for _, r := range s.members {
+		if !slices.Contains([]kind{kindDRBD, kindVolumeGroup, kindFilesystem, kindAddress, kindRedundant}, r.kind) && r.agent != "portblock" {
+			return r
 		}
 	}
-	return best
+	return s.members[len(s.members)-1]
 }
 
 // earlier returns the members of r's service that must start before r.

@@ -2,7 +2,6 @@ package pacemaker
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -11,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/internal/admin/import/convert"
 )
 
@@ -26,11 +24,19 @@ type service struct {
 	nodes          []*node
 	requires       []*service
 	apart          []*service
-	needs          []dependency
+	after          []*service
+	reads          *service // the database on whose standby it runs
+	dependents     []dependent
 	pings          []*resource
 	needsFence     *resource
 	processes      map[*resource]bool
 	onFail         string // the strictest on-fail of a monitor: "", "failover" or "stop"
+
+	volumes []*volume
+	images  *volume // one of volumes, or nil
+	setup   []Step  // after it is stopped in Pacemaker
+
+	targetCalls, lunCalls []string // of tgtadm
 
 	keys, body strings.Builder
 	labels     map[string]bool
@@ -38,9 +44,9 @@ type service struct {
 	blockedAt  *element
 }
 
-// dependency is a service without which Pacemaker would not start another.
-type dependency struct {
-	on         *service
+// dependent is a service that Pacemaker would not start without another.
+type dependent struct {
+	service    *service
 	constraint *element
 }
 
@@ -67,19 +73,22 @@ func (c *converter) convert(s *service) {
 		c.cloneOptions(s, r)
 		switch {
 		case r.why != "":
+		case r.kind == kindRedundant:
+			c.tellAll(r.element, r.instead.kind, r.instead.how)
 		case r.kind == kindDRBD:
-			c.tell(r.element, convert.Carried, "hanode replicates the volumes of service "+convert.Quote(s.name))
-			c.tell(r.params["drbd_resource"], convert.Carried, "it selects the DRBD resource")
-			for _, name := range keys(r.params) {
-				if name != "drbd_resource" {
-					c.tell(r.params[name], convert.NotNeeded, "it configures the DRBD agent")
-				}
-			}
-			c.skipOperations(r, "hanode promotes and monitors replicas itself")
+			c.replication(s, r)
 		case r.kind == kindVolumeGroup && r.replica != nil:
-			c.tellAll(r.element, convert.Otherwise, "the import assumes that the volume group is on DRBD. Its mounted file systems become volumes, and other logical volumes are not replicated")
+			c.volumeGroup(s, r)
 		case r.kind == kindFilesystem && r.replica != nil:
-			c.volume(s, r)
+			c.filesystem(s, r)
+		case r.provider+":"+r.agent == "heartbeat:symlink" && s.filesystemOf(r.params.value("target")).isVolume():
+			c.link(s, r)
+		case r.kind == kindDatabase:
+			c.database(s, r)
+		case r.kind == kindTarget || r.kind == kindLUN:
+			c.iscsi(s, r)
+		case r.kind == kindNFSServer || r.kind == kindExport:
+			c.nfs(s, r)
 		case r.kind == kindFilesystem && c.disk(s, r):
 		case r.kind == kindAddress:
 			c.address(s, r)
@@ -90,7 +99,9 @@ func (c *converter) convert(s *service) {
 			c.tellAll(r.element, convert.Missing, r.why)
 			s.block(r.element, "its resource "+r.id+" was not converted")
 		}
-		c.enabled(s, r)
+		if r.kind != kindRedundant {
+			c.enabled(s, r)
+		}
 		for p := r.parent; p != nil; p = p.parent {
 			c.tell(p.element, convert.Carried, "service "+convert.Quote(s.name))
 			if p.Name == "group" {
@@ -99,13 +110,16 @@ func (c *converter) convert(s *service) {
 			}
 		}
 	}
+	if s.reads != nil {
+		fmt.Fprintf(&s.body, "\nreaders {\ndatabase = %q\n}\n", s.reads.name)
+	}
 	for _, r := range s.pings {
 		fmt.Fprintf(&s.body, "\ncheck %q {\nping = %s\nfor = %s\nfrom = [\"active\", \"standby\"]\non_failure {\nrestarts = 0\n}\n}\n", s.label("check", "ping"),
 			convert.Quote(strings.TrimSpace(r.params.value("host_list"))), convert.Duration(c.pingDelay(r)))
 	}
 	if s.members[0].everywhere() {
 		s.keys.WriteString("run = \"everywhere\"\n")
-	} else {
+	} else if s.reads == nil {
 		c.failback(s)
 		c.fenceMode(s)
 	}
@@ -135,9 +149,9 @@ func (c *converter) enabled(s *service, r *resource) {
 
 func (c *converter) cloneOptions(s *service, r *resource) {
 	if !r.everywhere() {
-		if r.kind == kindDRBD && r.clone() != nil {
+		if r.clone() != nil {
 			for _, name := range strings.Fields("promotable clone-max clone-node-max master-max promoted-max master-node-max promoted-node-max globally-unique") {
-				c.tell(r.clone().own[name], convert.NotNeeded, "a volume has one active node, and a replica on each other node of its service")
+				c.tell(r.clone().own[name], convert.NotNeeded, "a service has one active node, and a replica on each of its other nodes")
 			}
 		}
 		return
@@ -194,9 +208,13 @@ func (c *converter) address(s *service, r *resource) {
 	if device != "" {
 		keys = "\ninterface = " + convert.Quote(device)
 	}
-	if slices.ContainsFunc(r.earlier(), func(p *resource) bool { return s.processes[p] }) {
+	switch {
+	case !slices.ContainsFunc(r.earlier(), func(p *resource) bool { return s.processes[p] }):
+	case s.addressesComeLast():
 		keys += "\nannounce = \"ready\""
-		f = fate{convert.Otherwise, ", which is announced when the processes before it are ready" + f.how}
+		f = fate{convert.Otherwise, ", which is announced when all processes are ready" + f.how}
+	default:
+		f = fate{convert.Otherwise, ", which is added before all processes, because one of them may need an address" + f.how}
 	}
 	if keys != "" {
 		keys += "\n"
@@ -210,6 +228,30 @@ func (c *converter) address(s *service, r *resource) {
 	}
 	c.parameterFates(r, addressParameters)
 	c.skipOperations(r, "hanode adds and monitors virtual IPs itself")
+}
+
+// addressesComeLast reports whether Pacemaker adds every address of the service after all of its programs, so that none of them needs one.
+func (s *service) addressesComeLast() bool {
+	programs := func(list []*resource) (n int) {
+		for _, r := range list {
+			if r.kind != kindAddress && r.kind != kindRedundant && r.kind != kindDRBD && r.replica == nil {
+				n++
+			}
+		}
+		return n
+	}
+	listens := len(ofKind(s.members, kindTarget))+len(ofKind(s.members, kindExport))+len(ofKind(s.members, kindNFSServer)) > 0 // on the addresses
+	return !listens && !slices.ContainsFunc(ofKind(s.members, kindAddress), func(r *resource) bool { return programs(r.earlier()) < programs(s.members) })
+}
+
+// addresses returns the IP addresses of a service.
+func (s *service) addresses() (out []netip.Addr) {
+	for _, r := range ofKind(s.members, kindAddress) {
+		if addr, err := netip.ParseAddr(strings.TrimSpace(r.params.value("ip", "ipv6addr"))); err == nil && addr.Zone() == "" {
+			out = append(out, addr)
+		}
+	}
+	return out
 }
 
 // parameterFates reports the parameters that have not been converted.
@@ -290,74 +332,4 @@ func (c *converter) onFailure(s *service) {
 	case len(s.processes) > 0:
 		c.tell(s.origin.element, convert.Otherwise, "without a migration-threshold, Pacemaker restarts a resource in place forever. hanode fails over after 2 restarts in 10 minutes (on_failure)")
 	}
-}
-
-// writeSpec assembles the spec. A service that the parser rejects, or that needs a service that is a comment, becomes a comment itself.
-func (c *converter) writeSpec(clusterBlock string) (string, error) {
-	for {
-		for changed := true; changed; {
-			changed = false
-			for _, s := range c.services {
-				for _, d := range s.needs {
-					if s.blocked == "" && d.on.blocked != "" {
-						s.block(d.constraint, "it depends on "+d.on.name+", which is written as a comment")
-						changed = true
-					}
-				}
-			}
-		}
-		text := strings.Join(append([]string{clusterBlock}, c.fenceBlocks...), "\n")
-		owners := make([]*service, strings.Count(text, "\n")+1) // by line number
-		for _, s := range c.services {
-			part := s.text()
-			text, owners = text+part, append(owners, slices.Repeat([]*service{s}, strings.Count(part, "\n"))...)
-		}
-		_, problems := spec.Parse("", []byte(text))
-		if len(problems) == 0 {
-			c.reportBlocked()
-			return string(spec.Format([]byte(text))), nil
-		}
-		progress := false
-		for _, p := range problems {
-			if p.Line < len(owners) && owners[p.Line] != nil && owners[p.Line].blocked == "" {
-				owners[p.Line].block(owners[p.Line].origin.element, "the spec does not accept it: "+p.What+" ("+p.Remedy+")")
-				progress = true
-			}
-		}
-		if !progress {
-			return "", errors.New("it does not fit into one spec: " + oneLine(problems[0].What))
-		}
-	}
-}
-
-func (c *converter) reportBlocked() {
-	for _, s := range c.services {
-		if s.blocked != "" {
-			c.add(c.at(s.blockedAt), convert.Missing, "service "+convert.Quote(s.name), "it is written as a comment, because "+s.blocked)
-		}
-	}
-}
-
-func (s *service) text() string {
-	keys := s.keys.String()
-	for i, list := range [][]*service{s.requires, s.apart} {
-		var names []string
-		for _, other := range list {
-			if other.blocked == "" || s.blocked != "" {
-				names = append(names, other.name)
-			}
-		}
-		if len(names) > 0 {
-			keys += []string{"requires", "apart"}[i] + " = " + convert.QuoteList(names) + "\n"
-		}
-	}
-	text := fmt.Sprintf("service %q {\n%s%s}\n", s.name, keys, s.body.String())
-	if s.blocked == "" {
-		return "\n" + text
-	}
-	out := "\n# Not converted, because " + oneLine(s.blocked) + ".\n"
-	for line := range strings.Lines(string(spec.Format([]byte(text)))) {
-		out += strings.TrimSpace("# "+line) + "\n"
-	}
-	return out
 }

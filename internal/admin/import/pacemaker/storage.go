@@ -8,145 +8,111 @@ import (
 	"strings"
 
 	"github.com/hanode/hanode/internal/admin/import/convert"
-	"github.com/hanode/hanode/internal/admin/import/drbd"
-	"github.com/hanode/hanode/internal/admin/import/keepalived"
 )
 
-// drbdConfig is what DRBD's files say.
-type drbdConfig struct {
-	common    *drbd.Statement
-	resources map[string]*drbd.Statement
-	devices   map[string]string // resource names by device path
-	fates     map[*drbd.Statement]fate
-}
-
-func placeOf(s *drbd.Statement) keepalived.Place { return keepalived.Place{File: s.File, Line: s.Line} }
-
-func (c *converter) readDRBD(all []*drbd.Statement) {
-	d := drbdConfig{resources: map[string]*drbd.Statement{}, devices: map[string]string{}, fates: map[*drbd.Statement]fate{}}
-	for _, s := range all {
-		switch {
-		case s.Name() == "common" && d.common == nil:
-			d.common = s
-		case s.Name() == "common", s.Name() == "resource" && d.resources[s.Arg(1)] != nil:
-			d.fates[s] = missing("an earlier section has the same name. Give the files of only one node")
-		case s.Name() == "resource":
-			d.resources[s.Arg(1)], d.fates[s] = s, missing("no converted file system in the CIB uses this resource")
-			for _, device := range slices.Concat(s.Find("device"), s.Find("volume", "device"), s.Find("on", "device"), s.Find("on", "volume", "device")) {
-				if i := slices.Index(device.Words, "minor"); i > 0 {
-					d.devices["/dev/drbd"+device.Arg(i+1)] = s.Arg(1)
-				}
-				d.devices[device.Arg(1)] = s.Arg(1)
-			}
-		}
+// device returns the block device of a file system or an iSCSI LUN.
+func (r *resource) device() string {
+	switch r.kind {
+	case kindFilesystem:
+		return r.params.value("device")
+	case kindLUN:
+		return r.params.value("path")
 	}
-	c.drbd = d
+	return ""
 }
 
-// option returns the statement that sets an option for a resource, in any of the sections in which DRBD 8 or 9 accepts it.
-func (d *drbdConfig) option(resource *drbd.Statement, name string) *drbd.Statement {
-	for _, in := range []*drbd.Statement{resource, d.common} {
-		if found := slices.Concat(in.Find("net", name), in.Find(name), in.Find("disk", name), in.Find("options", name)); len(found) > 0 {
-			return found[0]
-		}
-	}
-	return nil
-}
-
-func (c *converter) drbdSection(r *resource) *drbd.Statement {
-	return c.drbd.resources[r.params.value("drbd_resource")]
-}
-
-// matchDevices finds the DRBD resource of each file system whose device names it, and keeps the two together.
+// matchDevices finds the DRBD resource of each device that names it, and keeps the two together.
 func (c *converter) matchDevices() {
-	byName := map[string]*resource{}
-	for _, r := range c.primitives {
-		if r.kind == kindDRBD {
-			byName[r.params.value("drbd_resource")] = r
-		}
+	byName, replicas := map[string]*resource{}, ofKind(c.primitives, kindDRBD)
+	for _, r := range replicas {
+		byName[r.drbdName().Get("value")] = r
 	}
 	delete(byName, "")
-	for _, fs := range c.primitives {
-		if fs.kind != kindFilesystem || fs.everywhere() {
-			continue
-		}
-		device := fs.params.value("device")
-		name := c.drbd.devices[device]
-		if rest, ok := strings.CutPrefix(device, "/dev/drbd/by-res/"); ok {
-			name, _, _ = strings.Cut(rest, "/")
-		}
-		if fs.replica = byName[name]; fs.replica != nil {
-			together(fs.replica, fs)
+	for _, r := range c.primitives {
+		if v := c.drbd.volumeAt(r.device()); byName[v.resource] != nil && r.device() != "" && !r.everywhere() {
+			r.replica = byName[v.resource]
+			r.replica.usage.named[v.number] = true
+			together(r.replica, r)
+		} else if len(replicas) == 1 && len(c.drbd.resources) == 0 && strings.HasPrefix(r.device(), "/dev/drbd") && !r.everywhere() {
+			together(replicas[0], r)
 		}
 	}
 }
 
-// storage decides which file systems of a service become volumes.
+// ofKind returns the resources of one kind.
+func ofKind(list []*resource, k kind) (out []*resource) {
+	for _, r := range list {
+		if r.kind == k {
+			out = append(out, r)
+		}
+	}
+	return out
+}
+
+// storage decides which DRBD resource is below each file system, LUN and virtual machine of a service.
 func (c *converter) storage(s *service) {
-	replicas := slices.DeleteFunc(slices.Clone(s.members), func(r *resource) bool { return r.kind != kindDRBD })
-	for _, fs := range s.members {
-		if fs.kind != kindFilesystem {
+	replicas, guests := ofKind(s.members, kindDRBD), ofKind(s.members, kindGuest)
+	// The CIB does not say which of several resources has a device. That does not matter, because they fail over together.
+	use := func(user *resource, candidates []*resource) {
+		user.replica = candidates[max(0, slices.IndexFunc(candidates, func(r *resource) bool { return !r.usage.any() }))]
+		user.replica.usage.unnamed++
+	}
+	for _, r := range s.members {
+		device := r.device()
+		if oneOf(r.params.value("fstype"), "ocfs2 gfs2 gfs") && r.kind == kindFilesystem {
+			r.refuse("hanode has one active node, and cannot run a cluster file system such as OCFS2 or GFS2")
+		}
+		if r.why != "" || r.replica != nil || devicePath(device) == "" || len(replicas) == 0 && !strings.HasPrefix(device, "/dev/drbd") {
 			continue
 		}
-		device, fstype := fs.params.value("device"), fs.params.value("fstype")
-		if oneOf(fstype, "ocfs2 gfs2 gfs") {
-			fs.refuse("hanode has one active node, and cannot run a cluster file system such as OCFS2 or GFS2")
-			continue
-		}
-		earlier := fs.earlier()
-		groups := slices.DeleteFunc(slices.Clone(earlier), func(r *resource) bool { return r.kind != kindVolumeGroup || !r.contains(device) })
-		switch below := slices.DeleteFunc(earlier, func(r *resource) bool { return r.kind != kindDRBD }); {
-		case fs.replica != nil:
-		case len(below) > 0 && (len(groups) > 0 || strings.HasPrefix(device, "/dev/drbd")):
-			fs.replica = below[0]
-		case len(replicas) == 1 && strings.HasPrefix(device, "/dev/drbd"):
-			fs.replica = replicas[0]
+		earlier := r.earlier()
+		below := ofKind(earlier, kindDRBD)
+		group := slices.IndexFunc(earlier, func(vg *resource) bool { return vg.kind == kindVolumeGroup && vg.contains(device) })
+		switch {
+		case group >= 0 && earlier[group].replica != nil:
+			r.replica = earlier[group].replica
+		case group >= 0 && len(below) > 0:
+			use(earlier[group], below)
+			r.replica = earlier[group].replica
+		case strings.HasPrefix(device, "/dev/drbd") && len(replicas) > 0:
+			use(r, append(below, replicas...))
 		case strings.HasPrefix(device, "/dev/drbd"):
-			fs.refuse("its device belongs to no colocated DRBD resource. Add DRBD's resource files to the command line")
-		case len(replicas) > 0 && devicePath(device) != "":
-			fs.refuse("the import cannot determine whether its device is on DRBD or on a shared disk. Write a volume or a disk block")
+			r.refuse("its device belongs to no colocated DRBD resource. Add DRBD's resource files to the command line")
+		default:
+			r.refuse("the import cannot determine whether its device is on DRBD or on a shared disk. Write a volume or a disk block")
 		}
-		for _, vg := range groups {
-			vg.replica = fs.replica
+	}
+	for _, guest := range guests {
+		for _, r := range slices.Backward(guest.earlier()) {
+			if below := ofKind(r.earlier(), kindDRBD); r.kind == kindVolumeGroup && r.replica == nil && len(below) > 0 {
+				use(r, below)
+				r.usage.whole = true
+			}
 		}
 	}
 	for _, r := range replicas {
-		section := c.drbdSection(r)
-		switch n, _ := score(r.meta.value("promoted-max", "master-max")); {
-		case n > 1:
-			r.refuse("hanode has one active node, and cannot replace DRBD in dual-primary mode")
-		case !slices.ContainsFunc(s.members, func(fs *resource) bool { return fs.kind == kindFilesystem && fs.replica == r }):
-			r.refuse("hanode replicates directories, not block devices, and no Filesystem resource mounts this device")
-		case len(section.Find("stacked-on-top-of")) > 0:
-			r.refuse("it is a stacked DRBD resource. For a second site, write a remote block")
+		if len(guests) > 0 && (!r.usage.any() || r.usage.unnamed == 0 && len(c.drbdSection(r).Find("volume")) > len(r.usage.named)) {
+			r.usage.whole = true
 		}
-		var hosts []string
-		for _, on := range section.Find("on") {
-			c.drbd.fates[on] = missing("the host is not a node in the CIB, so it gets no replica")
-			for _, host := range on.Words[1:] {
-				if n := c.host(host); n != nil {
-					hosts, c.drbd.fates[on] = append(hosts, n.name), fate{convert.Carried, "the service runs only on nodes that have the DRBD resource"}
-				}
-			}
-		}
-		for _, n := range c.nodes {
-			if len(section.Find("on")) > 0 && !slices.Contains(hosts, n.name) {
-				s.withoutReplica = append(s.withoutReplica, n)
-			}
-		}
+		c.findReplicas(s, r)
+		c.accountVolumes(r)
+	}
+	for _, r := range s.members {
+		c.refuseRawUse(r, len(replicas) > 0)
 	}
 }
 
-// host finds a node by the name that DRBD uses, which may have a domain where Pacemaker's has none, or the reverse.
-func (c *converter) host(name string) *node {
-	short := func(s string) string { return strings.ToLower(strings.Split(s, ".")[0]) }
-	if n := c.node(name); n != nil {
-		return n
+// refuseRawUse refuses an agent that needs a DRBD device itself, because a volume has none.
+func (c *converter) refuseRawUse(r *resource, onDRBD bool) {
+	switch {
+	case r.kind == kindDRBD || r.replica != nil:
+	case onDRBD && r.provider+":"+r.agent == "heartbeat:crypt":
+		r.refuse("a volume stores plain files, so the data would no longer be encrypted. Encrypt the file system that contains the volume's path on each node, and remove this resource")
+	case onDRBD && r.provider == "heartbeat" && oneOf(r.agent, "ZFS Raid1 mdraid vdo-vol"):
+		r.refuse("it builds on block devices, and a volume has none")
+	case slices.ContainsFunc(keys(r.params), func(name string) bool { return strings.Contains(r.params.value(name), "/dev/drbd") }):
+		r.refuse("it uses a DRBD device directly, and a volume has no block device")
 	}
-	if i := slices.IndexFunc(c.nodes, func(n *node) bool { return short(n.uname) == short(name) }); i >= 0 {
-		return c.nodes[i]
-	}
-	return nil
 }
 
 // contains reports whether a device is a logical volume of the volume group r.
@@ -172,44 +138,115 @@ func mountOptions(fs *resource) []string {
 	return strings.FieldsFunc(fs.params.value("options"), func(r rune) bool { return r == ',' || r == ' ' })
 }
 
-func (c *converter) volume(s *service, fs *resource) {
-	if slices.ContainsFunc(mountOptions(fs), func(o string) bool { return o == "ro" || o == "noexec" }) {
-		fs.refuse("it is mounted with ro or noexec, and a volume would allow more than that")
-		return
+// volume is a volume block, with the commands that fill it.
+type volume struct {
+	name, dir string
+	copying   []string
+}
+
+func (v *volume) String() string { return "volume " + convert.Quote(v.name) }
+
+// contains reports whether a path is in a directory or is that directory.
+func contains(dir, file string) bool {
+	return strings.HasPrefix(path.Clean(file)+"/", strings.TrimSuffix(path.Clean(dir), "/")+"/")
+}
+
+// addVolume writes a volume for data that r has on the DRBD resource replica.
+func (c *converter) addVolume(s *service, r, replica *resource, name, dir string) *volume {
+	v := &volume{name: s.label("volume", name), dir: dir}
+	s.volumes = append(s.volumes, v)
+	s.write(r, fmt.Sprintf("%s {\npath = %s\nmode = %q\n}", v, convert.Quote(dir), c.mode(replica, v.String())))
+	return v
+}
+
+// images returns the volume for the files that replace the block devices of a service.
+func (c *converter) images(s *service, r, replica *resource) *volume {
+	if s.images == nil {
+		s.images = c.addVolume(s, r, replica, "images", "/srv/"+s.name+"-images")
+		s.images.copying = []string{"mkdir -m 711 " + s.images.dir}
+	} else if c.mode(replica, s.images.String()) == "async" {
+		c.tell(replica.element, convert.Otherwise, "all images of a service are in one volume, which has the mode of the first")
+	}
+	return s.images
+}
+
+// copyDevice returns the command that copies a block device to a sparse file. Both arguments are words of the shell.
+func copyDevice(device, file string) string {
+	return "(umask 077; dd if=" + device + " of=" + file + " bs=1M conv=sparse,excl,fsync status=progress)"
+}
+
+// neutralOptions are the mount options that only tune a local file system, or that describe what a volume does anyway.
+const neutralOptions = `defaults rw async auto noauto _netdev nofail atime noatime diratime nodiratime relatime norelatime strictatime lazytime nosuid nodev exec acl
+	user_xattr barrier nobarrier data commit errors discard nodiscard stripe journal_checksum dioread_nolock delalloc nodelalloc nouuid inode32 inode64 attr2 logbufs
+	logbsize allocsize largeio sunit swidth noquota ssd space_cache`
+
+func (c *converter) filesystem(s *service, fs *resource) {
+	var lost []string
+	for _, o := range mountOptions(fs) {
+		if name, _, _ := strings.Cut(o, "="); name == "ro" {
+			fs.refuse("it is mounted read-only, and a volume would allow writes")
+			return
+		} else if !oneOf(name, neutralOptions) {
+			lost = append(lost, name)
+		}
 	}
 	dir := path.Clean(fs.params.value("directory"))
-	fs.name = s.label("volume", path.Base(dir))
-	volume := "volume " + convert.Quote(fs.name)
-	section := c.drbdSection(fs.replica)
-	protocol, mode := c.drbd.option(section, "protocol"), "sync"
-	switch f := (fate{convert.Carried, `mode = "sync"`}); strings.ToUpper(protocol.Arg(1)) {
-	case "A":
-		mode, c.drbd.fates[protocol] = "async", fate{convert.Otherwise, `mode = "async", in which a failover needs hanode force. Use "sync" for automatic failover`}
-	case "B":
-		c.drbd.fates[protocol] = fate{convert.Otherwise, f.how + ", in which a failover loses no acknowledged write"}
-	case "C":
-		c.drbd.fates[protocol] = f
-	default:
-		c.drbd.fates[protocol] = missing("the protocol must be A, B or C")
+	v := c.addVolume(s, fs, fs.replica, path.Base(dir), dir)
+	old := "/mnt/drbd-" + s.name + "-" + v.name
+	v.copying = []string{"mkdir -p " + old, "mount -o ro " + shellWord(fs.device()) + " " + old,
+		"rsync -aHAXS --numeric-ids --exclude=/lost+found " + old + "/ " + shellWord(dir+"/"), "umount " + old}
+	c.tell(fs.element, convert.Otherwise, v.String()+", which replicates files and is mounted with nosuid and nodev. Copy the data once, as the steps below show")
+	c.tell(fs.params["directory"], convert.Carried, "path of "+v.String())
+	if len(lost) > 0 {
+		c.tell(fs.params["options"], convert.Missing, "a volume has no quotas or other mount options, so these no longer apply: "+strings.Join(lost, ", "))
 	}
-	if section == nil {
-		c.tell(fs.replica.element, convert.Otherwise, `its resource file was not given, so the import assumes protocol C and a replica on every node`)
-	} else {
-		c.drbd.fates[section] = fate{convert.Carried, volume + " of service " + convert.Quote(s.name)}
-	}
-	s.write(fs, fmt.Sprintf("%s {\npath = %s\nmode = %q\n}", volume, convert.Quote(dir), mode))
-	c.tell(fs.element, convert.Otherwise, volume+", which replicates files and is mounted with nosuid and nodev. Copy the data once, as the steps below show")
-	c.tell(fs.params["directory"], convert.Carried, "path of "+volume)
 	for _, name := range []string{"device", "fstype", "options", "run_fsck"} {
-		c.tell(fs.params[name], convert.NotNeeded, "a volume stores plain files on the file system of its parent directory")
+		if !c.handled[fs.params[name]] {
+			c.tell(fs.params[name], convert.NotNeeded, "a volume stores plain files on the file system of its parent directory")
+		}
 	}
 	c.parameterFates(fs, filesystemParameters)
 	c.skipOperations(fs, "hanode mounts and monitors volumes itself")
 }
 
+// replication reports a DRBD resource. It copies the devices of a virtual machine, which the CIB does not name.
+func (c *converter) replication(s *service, r *resource) {
+	c.tell(r.element, convert.Carried, "hanode replicates the volumes of service "+convert.Quote(s.name))
+	c.tell(r.drbdName(), convert.Carried, "it selects the DRBD resource")
+	for _, name := range keys(r.params) {
+		if r.params[name] != r.drbdName() {
+			c.tell(r.params[name], convert.NotNeeded, "it configures the DRBD agent")
+		}
+	}
+	c.skipOperations(r, "hanode promotes and monitors replicas itself")
+	if !r.usage.whole {
+		return
+	}
+	v, name := c.images(s, r, r), r.drbdName().Get("value")
+	var targets []string
+	for _, volume := range c.drbdSection(r).Find("volume") {
+		if !r.usage.named[volume.Arg(1)] {
+			targets = append(targets, shellWord(name+"/"+volume.Arg(1)))
+		}
+	}
+	v.copying = append(v.copying, "for d in $(drbdadm sh-dev "+cmp.Or(strings.Join(targets, " "), shellWord(name))+"); do "+copyDevice("$d", v.dir+"/${d##*/}.img")+"; done")
+	c.tell(r.element, convert.Otherwise, "each of its devices becomes a file such as drbd0.img in "+v.String()+". Point the virtual machine to it, as the steps below show")
+}
+
+// volumeGroup reports LVM on DRBD.
+func (c *converter) volumeGroup(s *service, r *resource) {
+	if !r.usage.whole {
+		c.tellAll(r.element, convert.Otherwise, "the import assumes that the volume group is on DRBD. Its mounted file systems and LUNs are copied, and other logical volumes are not replicated")
+		return
+	}
+	v := c.images(s, r, r.replica)
+	v.copying = append(v.copying, "for d in "+shellWord("/dev/"+r.params.value("volgrpname", "vgname"))+"/*; do "+copyDevice("$d", v.dir+"/${d##*/}.img")+"; done")
+	c.tellAll(r.element, convert.Otherwise, "the import assumes that the volume group is on DRBD. Each logical volume becomes a file NAME.img in "+v.String())
+}
+
 // disk converts a file system on a shared disk. It returns false if the Filesystem agent has to mount it.
 func (c *converter) disk(s *service, fs *resource) bool {
-	device, fstype, options := devicePath(fs.params.value("device")), fs.params.value("fstype"), mountOptions(fs)
+	device, fstype, options := devicePath(fs.device()), fs.params.value("fstype"), mountOptions(fs)
 	afterProcess := slices.ContainsFunc(fs.earlier(), func(r *resource) bool { return s.processes[r] })
 	if device == "" || !oneOf(fstype, "ext3 ext4 xfs btrfs") || afterProcess || fs.everywhere() || fs.params["run_fsck"] != nil {
 		return false
@@ -239,71 +276,4 @@ func (c *converter) disk(s *service, fs *resource) bool {
 		c.tellAll(o.element, f.kind, f.how)
 	}
 	return true
-}
-
-// reportDRBD reports every statement. A section is reported through its options, unless all of it has one outcome.
-func (c *converter) reportDRBD(all []*drbd.Statement) {
-	for _, s := range all {
-		f, decided := c.drbd.fates[s]
-		descend := s.Section && oneOf(s.Name(), "global common resource on floating volume net disk options startup handlers syncer connection connection-mesh path")
-		switch {
-		case decided:
-			descend = descend && f.kind != convert.Missing
-		case descend:
-			c.reportDRBD(s.Block)
-			continue
-		case s.Name() == "protocol":
-			f = fate{convert.NotNeeded, "a volume has one mode, and no volume takes it from this line"}
-		default:
-			f = cmp.Or(drbdOptions[s.Name()], missing("the import does not recognize this DRBD option"))
-		}
-		what := s.String()
-		if !decided && f.kind == convert.Missing && s.Name() != "include" { // a handler or a misspelled option could contain a secret
-			what = s.Name()
-		}
-		if c.add(placeOf(s), f.kind, what, f.how); descend {
-			c.reportDRBD(s.Block)
-		}
-	}
-}
-
-// migrationSteps describes how to hand each service over, and how to copy the data of its volumes.
-func (c *converter) migrationSteps() {
-	var wait []string
-	for _, s := range c.services {
-		if s.blocked != "" {
-			continue
-		}
-		var applications, storage, copying []string
-		for _, r := range s.members {
-			switch id := shellWord(cmp.Or(r.clone(), r).id); {
-			case r.kind == kindDRBD || r.kind == kindVolumeGroup && r.replica != nil:
-				storage = append(storage, id)
-			case !slices.Contains(applications, id):
-				applications = append(applications, id)
-			}
-			if r.kind == kindFilesystem && r.replica != nil {
-				old, dir := "/mnt/drbd-"+s.name+"-"+r.name, path.Clean(r.params.value("directory"))
-				copying = append(copying, "mkdir -p "+old, "mount -o ro "+shellWord(r.params.value("device"))+" "+old,
-					"rsync -aHAXS --numeric-ids --exclude=/lost+found "+old+"/ "+shellWord(dir+"/"), "umount "+old)
-			}
-		}
-		disable := func(ids []string) string { return "pcs resource disable --wait " + strings.Join(ids, " ") }
-		if len(copying) == 0 {
-			c.steps = append(c.steps, Step{"Stop " + s.name + " in Pacemaker.", []string{disable(applications)}})
-			continue
-		}
-		commands := slices.Concat([]string{disable(applications)}, copying, []string{disable(storage)})
-		for _, r := range s.members {
-			if r.kind == kindFilesystem && r.replica != nil {
-				commands = append(commands, "hanode volume adopt "+s.name+"/"+r.name+" --from "+shellWord(path.Clean(r.params.value("directory"))))
-			}
-		}
-		c.steps = append(c.steps, Step{fmt.Sprintf("Stop %s in Pacemaker, and copy its data once. Run this on %s, where DRBD must be Primary and UpToDate. Each node needs space for the data outside DRBD.",
-			s.name, s.nodes[0].name), commands})
-		wait = append(wait, "hanode wait "+s.name+" --for protected")
-	}
-	if slices.ContainsFunc(c.services, func(s *service) bool { return s.blocked == "" }) {
-		c.steps = append(c.steps, Step{"Apply the spec.", append([]string{"hanode apply FILE"}, wait...)})
-	}
 }

@@ -1,0 +1,217 @@
+package pacemaker
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/hanode/hanode/internal/admin/import/convert"
+	"github.com/hanode/hanode/internal/admin/import/drbd"
+	"github.com/hanode/hanode/internal/admin/import/keepalived"
+)
+
+// drbdConfig is what DRBD's files say.
+type drbdConfig struct {
+	common    *drbd.Statement
+	resources map[string]*drbd.Statement
+	devices   map[string]drbdVolume // by path
+	fates     map[*drbd.Statement]fate
+}
+
+// drbdVolume identifies one block device of DRBD.
+type drbdVolume struct{ resource, number string }
+
+func placeOf(s *drbd.Statement) keepalived.Place { return keepalived.Place{File: s.File, Line: s.Line} }
+
+func (c *converter) readDRBD(all []*drbd.Statement) {
+	d := drbdConfig{resources: map[string]*drbd.Statement{}, devices: map[string]drbdVolume{}, fates: map[*drbd.Statement]fate{}}
+	for _, s := range all {
+		switch {
+		case s.Name() == "common" && d.common == nil:
+			d.common = s
+		case s.Name() == "common", s.Name() == "resource" && d.resources[s.Arg(1)] != nil:
+			d.fates[s] = missing("an earlier section has the same name. Give the files of only one node")
+		case s.Name() == "resource":
+			d.resources[s.Arg(1)], d.fates[s] = s, missing("no converted resource in the CIB uses this one")
+			for _, in := range slices.Concat([]*drbd.Statement{s}, s.Find("volume"), s.Find("on"), s.Find("on", "volume")) {
+				v := drbdVolume{s.Arg(1), "0"}
+				if in.Name() == "volume" {
+					v.number = in.Arg(1)
+				}
+				for _, device := range in.Find("device") {
+					if i := slices.Index(device.Words, "minor"); i > 0 {
+						d.devices["/dev/drbd"+device.Arg(i+1)] = v
+					}
+					d.devices[device.Arg(1)] = v
+				}
+			}
+		}
+	}
+	c.drbd = d
+}
+
+// option returns the statement that sets an option for a resource, in any of the sections in which DRBD 8 or 9 accepts it.
+func (d *drbdConfig) option(resource *drbd.Statement, name string) *drbd.Statement {
+	for _, in := range []*drbd.Statement{resource, d.common} {
+		if found := slices.Concat(in.Find("net", name), in.Find(name), in.Find("disk", name), in.Find("options", name)); len(found) > 0 {
+			return found[0]
+		}
+	}
+	return nil
+}
+
+// volumeAt returns the volume that a device path stands for. It is empty if that is unknown.
+func (d *drbdConfig) volumeAt(device string) drbdVolume {
+	if rest, ok := strings.CutPrefix(device, "/dev/drbd/by-res/"); ok {
+		name, number, _ := strings.Cut(rest, "/")
+		return drbdVolume{name, cmp.Or(number, "0")}
+	}
+	return d.devices[device]
+}
+
+// drbdName returns the parameter that names the DRBD resource. The agent drbddisk has numbered parameters.
+func (r *resource) drbdName() *element { return r.params.get("drbd_resource", "1") }
+
+func (c *converter) drbdSection(r *resource) *drbd.Statement {
+	return c.drbd.resources[r.drbdName().Get("value")]
+}
+
+// host finds a node by the name that DRBD uses, which may have a domain where Pacemaker's has none, or the reverse.
+func (c *converter) host(name string) *node {
+	short := func(s string) string { return strings.ToLower(strings.Split(s, ".")[0]) }
+	if n := c.node(name); n != nil {
+		return n
+	}
+	if i := slices.IndexFunc(c.nodes, func(n *node) bool { return short(n.uname) == short(name) }); i >= 0 {
+		return c.nodes[i]
+	}
+	return nil
+}
+
+// usage records what uses the volumes of a DRBD resource.
+type usage struct {
+	named   map[string]bool // the volumes whose devices the CIB names
+	unnamed int             // the users whose volume is unknown
+	whole   bool            // all remaining volumes are copied to image files
+}
+
+func (u *usage) any() bool { return len(u.named) > 0 || u.unnamed > 0 || u.whole }
+
+// accountVolumes reports each volume of a DRBD resource that nothing replaces.
+func (c *converter) accountVolumes(r *resource) {
+	section := c.drbdSection(r)
+	switch n, _ := score(r.meta.value("promoted-max", "master-max")); {
+	case n > 1 && !r.usage.whole: // a virtual machine needs two primaries only during a live migration
+		r.refuse("hanode has one active node, and cannot replace DRBD in dual-primary mode")
+	case !r.usage.any():
+		r.refuse("no file system, iSCSI LUN or virtual machine of its service uses this device, so the import cannot tell how to store its data")
+	case len(section.Find("stacked-on-top-of")) > 0:
+		r.refuse("it is a stacked DRBD resource. For a second site, write a remote block")
+	}
+	unused := map[string]*drbd.Statement{}
+	for _, v := range slices.Concat(section.Find("on", "volume"), section.Find("volume")) {
+		if !r.usage.named[v.Arg(1)] && !r.usage.whole {
+			unused[v.Arg(1)] = v
+		}
+	}
+	if len(unused) <= r.usage.unnamed {
+		return
+	}
+	for _, number := range keys(unused) {
+		if r.usage.unnamed > 0 {
+			c.drbd.fates[unused[number]] = missing("the CIB does not show what uses this volume. Make sure that the steps below copy its data")
+			continue
+		}
+		c.drbd.fates[unused[number]] = missing("no converted resource uses this volume, so its data would not be replicated")
+		r.refuse("no converted resource uses its volume " + number)
+	}
+}
+
+// findReplicas reads from DRBD's files which nodes have the data.
+func (c *converter) findReplicas(s *service, r *resource) {
+	hosts := c.drbdSection(r).Find("on")
+	if len(hosts) == 0 {
+		return
+	}
+	r.replicas = map[*node]bool{}
+	for _, on := range hosts {
+		disks := slices.Concat(on.Find("disk"), on.Find("volume", "disk"))
+		if slices.ContainsFunc(disks, func(d *drbd.Statement) bool { return d.Arg(1) == "none" }) {
+			c.drbd.fates[on] = fate{convert.Otherwise, "a diskless host gets no replica, so the service cannot run there. It can be the witness"}
+			continue
+		}
+		c.drbd.fates[on] = missing("the host is not a node in the CIB, so it gets no replica")
+		for _, host := range on.Words[1:] {
+			if n := c.host(host); n != nil {
+				r.replicas[n], c.drbd.fates[on] = true, fate{convert.Carried, "the service runs only on nodes that have the DRBD resource"}
+			}
+		}
+	}
+	for _, n := range c.nodes {
+		if !r.replicas[n] {
+			s.withoutReplica = append(s.withoutReplica, n)
+		}
+	}
+}
+
+// accountReplicas reports each node that has a replica of r, but is not among the nodes of its service.
+func (c *converter) accountReplicas(r *resource, mayRun func(*node) bool) {
+	s := r.service
+	if limit, ok := score(r.meta.value("clone-max")); r.replicas == nil && ok && limit <= len(s.nodes) {
+		return
+	}
+	for _, n := range c.nodes {
+		if (r.replicas[n] || r.replicas == nil && mayRun(n)) && !slices.Contains(s.nodes, n) {
+			c.add(c.at(r.element), convert.Missing, "the replica of "+r.id+" on "+n.name, n.name+" may not run service "+convert.Quote(s.name)+
+				", so it gets no replica. To keep that copy, add "+n.name+" at the end of nodes, where the service can then also run")
+		}
+	}
+}
+
+// mode converts the protocol of a DRBD resource for one of its volumes.
+func (c *converter) mode(r *resource, volume string) string {
+	section := c.drbdSection(r)
+	protocol, mode := c.drbd.option(section, "protocol"), "sync"
+	switch f := (fate{convert.Carried, `mode = "sync"`}); strings.ToUpper(protocol.Arg(1)) {
+	case "A":
+		mode, c.drbd.fates[protocol] = "async", fate{convert.Otherwise, `mode = "async", in which a failover needs hanode force. Use "sync" for automatic failover`}
+	case "B":
+		c.drbd.fates[protocol] = fate{convert.Otherwise, f.how + ", in which a failover loses no acknowledged write"}
+	case "C":
+		c.drbd.fates[protocol] = f
+	default:
+		c.drbd.fates[protocol] = missing("the protocol must be A, B or C")
+	}
+	if section == nil {
+		c.tell(r.element, convert.Otherwise, "its resource file was not given, so the import assumes protocol C, a disk on every node, and no volume that the CIB does not use")
+	} else {
+		c.drbd.fates[section] = fate{convert.Carried, volume + " of service " + convert.Quote(r.service.name)}
+	}
+	return mode
+}
+
+// reportDRBD reports every statement. A section is reported through its options, unless all of it has one outcome.
+func (c *converter) reportDRBD(all []*drbd.Statement) {
+	for _, s := range all {
+		f, decided := c.drbd.fates[s]
+		descend := s.Section && oneOf(s.Name(), "global common resource on floating volume net disk options startup handlers syncer connection connection-mesh path")
+		switch {
+		case decided:
+			descend = descend && f.kind != convert.Missing
+		case descend:
+			c.reportDRBD(s.Block)
+			continue
+		case s.Name() == "protocol":
+			f = fate{convert.NotNeeded, "a volume has one mode, and no volume takes it from this line"}
+		default:
+			f = cmp.Or(drbdOptions[s.Name()], missing("the import does not recognize this DRBD option"))
+		}
+		what := s.String()
+		if !decided && f.kind == convert.Missing && s.Name() != "include" { // a handler or a misspelled option could contain a secret
+			what = s.Name()
+		}
+		if c.add(placeOf(s), f.kind, what, f.how); descend {
+			c.reportDRBD(s.Block)
+		}
+	}
+}

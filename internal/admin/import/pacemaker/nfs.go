@@ -1,0 +1,186 @@
+package pacemaker
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/hanode/hanode/internal/admin/import/convert"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
+)
+
+var (
+	exportPath = lazyregexp.New(`^/[\pL\pN_/.@+ -]*$`)
+	nfsClient  = lazyregexp.New(`^[A-Za-z0-9_.:/*?@-]+$`)
+	anonymous  = lazyregexp.New(`^anon([ug]id)=(\d{1,10})$`)
+)
+
+var nfsParameters = byName(map[string]fate{
+	`nfs_init_script nfsv4_only nfs_no_notify nfs_notify_cmd nfs_notify_foreground nfs_smnotify_retry_time nfs_server_scope nfs_ip nfs_shared_infodir rpcpipefs_dir
+	 unlock_on_stop wait_for_leasetime_on_stop rmtab_backup fsid`: notNeeded("NFS-Ganesha keeps the state of its clients next to the exported files"),
+})
+
+// exportOptions maps the options of exports(5) to those of NFS-Ganesha. An empty key has no counterpart and no effect on clients.
+var exportOptions = map[string][2]string{
+	"rw": {"Access_Type", "RW"}, "ro": {"Access_Type", "RO"}, "secure": {"PrivilegedPort", "true"}, "insecure": {"PrivilegedPort", "false"},
+	"root_squash": {"Squash", "Root_Squash"}, "no_root_squash": {"Squash", "No_Root_Squash"},
+	"sync": {}, "async": {}, "wdelay": {}, "no_wdelay": {}, "subtree_check": {}, "no_subtree_check": {}, "crossmnt": {}, "nohide": {}, "hide": {}, "mountpoint": {}, "mp": {},
+	"sec=sys": {}, "no_all_squash": {}, "all_squash": {}, "insecure_locks": {}, "no_auth_nlm": {}, "acl": {}, "no_acl": {},
+}
+
+func (r *resource) isRootExport() bool {
+	return oneOf(r.params.value("fsid"), "0 root") || slices.Contains(strings.Split(r.params.value("options"), ","), "fsid=0")
+}
+
+// clientBlock converts the clients and the options of an export.
+func (r *resource) clientBlock() string {
+	settings := map[string]string{"Access_Type": "RO", "Squash": "Root_Squash", "PrivilegedPort": "true", "Anonymous_uid": "65534", "Anonymous_gid": "65534"}
+	options := mountOptions(r)
+	for _, o := range options {
+		if m := anonymous.FindStringSubmatch(o); m != nil {
+			settings["Anonymous_"+m[1]] = m[2]
+		} else if pair, known := exportOptions[o]; pair[0] != "" {
+			settings[pair[0]] = pair[1]
+		} else if !known && !strings.HasPrefix(o, "fsid=") {
+			name, _, _ := strings.Cut(o, "=")
+			r.refuse("the import cannot convert its export option " + name)
+		}
+	}
+	if slices.Contains(options, "all_squash") {
+		settings["Squash"] = "All_Squash"
+	}
+	clients := strings.Fields(r.params.value("clientspec"))
+	for i, client := range clients {
+		client = strings.NewReplacer("[", "", "]", "").Replace(client)
+		if addr, mask, ok := strings.Cut(client, "/"); ok && net.ParseIP(mask).To4() != nil {
+			if ones, total := net.IPMask(net.ParseIP(mask).To4()).Size(); total != 0 {
+				client = fmt.Sprintf("%s/%d", addr, ones)
+			}
+		}
+		prefix, err := netip.ParsePrefix(client)
+		switch {
+		case !nfsClient.MatchString(client) || strings.Contains(client, "/") && err != nil:
+			r.refuse("its clientspec is not a list of hosts and networks")
+		case err == nil && prefix.Bits() == 0:
+			client = "*"
+		case err == nil:
+			client = prefix.Masked().String()
+		}
+		clients[i] = client
+	}
+	if len(clients) == 0 {
+		r.refuse("it has no clientspec")
+	}
+	text := "CLIENT { Clients = " + strings.Join(clients, ", ") + ";"
+	for _, name := range keys(settings) {
+		text += " " + name + " = " + settings[name] + ";"
+	}
+	return text + " }"
+}
+
+// nfs converts an NFS server or an export. The last of them in a service becomes the process NFS-Ganesha, which is set up as in the example nfs.
+func (c *converter) nfs(s *service, r *resource) {
+	config := "/etc/ganesha/" + s.name + ".conf"
+	if r.kind == kindExport {
+		c.carry(r, "an export in "+config, "directory", "clientspec", "options")
+	}
+	c.tell(r.element, convert.Otherwise, "NFS-Ganesha, which a lease can fence, replaces the kernel's server. It serves NFSv4 only, and all clients must mount again once")
+	c.parameterFates(r, nfsParameters)
+	c.skipOperations(r, "hanode monitors the process ganesha and its port")
+	if !r.isLast(kindNFSServer, kindExport) {
+		return
+	}
+	listen := netip.IPv6Unspecified()
+	if addresses := s.addresses(); c.nfsCount > 1 && len(addresses) != 1 {
+		r.refuse("several NFS servers can share a node only if each has exactly one address")
+	} else if c.nfsCount > 1 {
+		listen = addresses[0]
+	}
+	exports, home := c.exports(s, r, config)
+	if r.why != "" {
+		return
+	}
+	core := "NFS_Core_Param { Protocols = 4; Enable_NLM = false; Enable_RQUOTA = false;"
+	if !listen.IsUnspecified() {
+		core += " Bind_addr = " + listen.String() + ";"
+	}
+	commands := []string{"apt install nfs-ganesha-vfs", "systemctl disable --now nfs-ganesha nfs-ganesha-lock", "echo " + shellWord(core+" }") + " > " + config}
+	for _, line := range append([]string{fmt.Sprintf(`NFSv4 { Grace_Period = 15; Lease_Lifetime = 10; RecoveryRoot = "%s/.ganesha"; }`, home)}, exports...) {
+		commands = append(commands, "echo "+shellWord(line)+" >> "+config)
+	}
+	// The key hostname would also rename the host for the service's other programs.
+	if slices.ContainsFunc(s.members, func(p *resource) bool { return p.kind == kindProcess || p.kind == kindGuest }) || len(s.addresses()) == 0 {
+		c.tell(r.element, convert.Otherwise, "NFSv4.1 clients keep their locks in a failover only if you set hostname in service "+convert.Quote(s.name))
+	} else {
+		fmt.Fprintf(&s.keys, "hostname = %q\n", s.name)
+		commands = append(commands, fmt.Sprintf("echo '%s %s' >> /etc/hosts", s.addresses()[0], s.name))
+	}
+	fmt.Fprintf(&s.keys, "same_files = [%q]\n", config)
+	s.write(r, fmt.Sprintf("process %q {\nstart = %s\n}", s.label("process", "ganesha"),
+		convert.QuoteList([]string{"/usr/bin/ganesha.nfsd", "-F", "-L", "STDERR", "-f", config, "-p", "/run/ganesha-" + s.name + ".pid"})))
+	s.processes[r] = true
+	s.checkPort("nfs", netip.AddrPortFrom(listen, 2049))
+	s.setup = append(s.setup, Step{"On every node of " + s.name + ", set up NFS-Ganesha. The kernel's NFS server must be stopped and disabled.", commands})
+}
+
+// exports returns the lines of the EXPORT blocks, and the file system that contains them. It refuses last if an export cannot be converted.
+func (c *converter) exports(s *service, last *resource, config string) (lines []string, home string) {
+	all, root := ofKind(s.members, kindExport), ""
+	if c.nfsRoot != nil {
+		all = append([]*resource{c.nfsRoot}, all...)
+	}
+	clients := map[string][]string{}
+	var dirs []string
+	for _, e := range all {
+		dir := path.Clean(e.params.value("directory"))
+		fs := s.filesystemOf(dir)
+		if e.isRootExport() {
+			if root = dir; fs == nil {
+				continue // it only holds the mount points
+			}
+		}
+		block := e.clientBlock()
+		switch {
+		case !exportPath.MatchString(dir):
+			e.refuse("its directory has characters that the import cannot write to " + config)
+		case fs == nil:
+			e.refuse("its directory is on no file system of its service")
+		case home != "" && home != path.Clean(fs.params.value("directory")):
+			e.refuse("one NFS-Ganesha keeps its file handles valid for only one volume. Move the exported directories into one")
+		}
+		if e.why != "" {
+			last.refuse("the export " + e.id + " cannot be converted: " + e.why)
+			return nil, ""
+		}
+		if home = path.Clean(fs.params.value("directory")); clients[dir] == nil {
+			dirs = append(dirs, dir)
+		}
+		clients[dir] = append(clients[dir], block)
+	}
+	if len(dirs) == 0 {
+		// A file system that only holds the kernel server's state is the last choice.
+		for _, fs := range ofKind(s.members, kindFilesystem) {
+			if home == "" || contains("/var/lib", home) {
+				home = path.Clean(fs.params.value("directory"))
+			}
+		}
+		if !exportPath.MatchString(home) {
+			last.refuse("its service has no file system to export")
+			return nil, ""
+		}
+		dirs = []string{home}
+		c.tell(last.element, convert.Missing, "its exports are in /etc/exports, which the import does not read. "+config+" admits no client until you add CLIENT blocks")
+	}
+	for i, dir := range dirs {
+		pseudo := dir
+		if root != "" && contains(root, dir) {
+			pseudo = path.Join("/", strings.TrimPrefix(dir, path.Clean(root)))
+		}
+		lines = append(lines, fmt.Sprintf(`EXPORT { Export_Id = %d; Filesystem_Id = 1.1; Path = "%s"; Pseudo = "%s"; Access_Type = None; FSAL { Name = VFS; fsid_type = Major64; }`, i+1, dir, pseudo))
+		lines = append(append(lines, clients[dir]...), "}")
+	}
+	return lines, home
+}
