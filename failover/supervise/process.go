@@ -63,6 +63,8 @@ type proc struct {
 	called    bool    // it has one
 	waited    bool    // since the order to start
 
+	stopCommand bool // it is running, possibly after the program has exited
+
 	notStopped error // the last stop action of its agent failed; see ErrNotStopped
 }
 
@@ -202,6 +204,10 @@ func (p *proc) spawn() {
 	p.restartAt = nil
 	if p.clearing {
 		p.restartAt = &decision{Restart: true} // cleared() comes back
+		return
+	}
+	if p.stopCommand { // it could stop the new run too
+		p.restartAt, p.waited = &decision{Restart: true}, true // stopCommandEnded() comes back
 		return
 	}
 	if !p.mayAct() {

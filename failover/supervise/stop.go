@@ -57,14 +57,24 @@ func (p *proc) stopWithin(limit time.Duration, reason string, done chan error) {
 		p.sendStop(r)
 		return
 	}
-	p.command("stop", p.spec.Stop, limit, func(err error) {
-		if err != nil {
-			p.s.log.Warn("the stop command failed; sending the stop signal instead", "process", p.spec.Name, "error", err)
+	p.stopCommand = true
+	p.command("stop", p.spec.Stop, limit, func(err error) { p.stopCommandEnded(r, err) })
+}
+
+// stopCommandEnded signals the program if that is still necessary, or continues a start that has waited for the command.
+func (p *proc) stopCommandEnded(r *run, err error) {
+	p.stopCommand = false
+	switch {
+	case p.run != r:
+		if p.want && p.restartAt != nil && p.timers.restart == nil {
+			p.spawn()
 		}
-		if err != nil || p.spec.SignalAfterStop {
-			p.sendStop(r)
-		}
-	})
+	case err != nil:
+		p.s.log.Warn("the stop command failed; sending the stop signal instead", "process", p.spec.Name, "error", err)
+		p.sendStop(r)
+	case p.spec.SignalAfterStop:
+		p.sendStop(r)
+	}
 }
 
 func (p *proc) stopTimeout() time.Duration {
