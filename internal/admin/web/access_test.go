@@ -215,6 +215,7 @@ func TestOnlyAValidTokenForThisBrowserLogsIn(t *testing.T) {
 	for claim, value := range map[string]any{"iss": "https://other.example", "aud": "other", "azp": "other", "exp": 1, "nonce": "old", "sub": "", "groups": []string{"guests"}, "email_verified": false} {
 		refused(claim, v, f.authorize(v, "/me", f.key, map[string]any{claim: value}))
 	}
+	refused("a second audience without azp", v, f.authorize(v, "/me", f.key, map[string]any{"aud": []string{"hanode", "other"}}))
 	otherKey, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	refused("another key", v, f.authorize(v, "/me", otherKey, nil))
 	callback := f.authorize(v, "/c/lab/log?q=x", f.key, nil)

@@ -162,6 +162,8 @@ func (c *Client) redeem(ctx context.Context, code, verifier, nonce string) (clai
 		return nil, fmt.Errorf("invalid ID token: %w", err)
 	case idToken.Nonce != nonce || idToken.Subject == "" || said["azp"] != nil && !said.has("azp", c.cfg.ClientID):
 		return nil, errors.New("the ID token was issued for another login")
+	case len(idToken.Audience) > 1 && said["azp"] == nil:
+		return nil, errors.New("the ID token has several audiences, and no azp claim that names this client. Remove the other audiences in the provider's settings")
 	}
 	incomplete := said.lacks(c.cfg.UserClaim) || slices.ContainsFunc(c.cfg.Rules, func(r Rule) bool { return said.lacks(r.Claim) })
 	if !incomplete || provider.UserInfoEndpoint() == "" {
