@@ -28,7 +28,7 @@ const (
 )
 
 // cloudNodes maps the names that the providers have for a node to its address.
-var cloudNodes = map[string]string{"eni-0aaaaaaaaaaaaaaaa": "10.0.0.11", "eni-0bbbbbbbbbbbbbbbb": "10.0.0.12", "europe-west1-b/web-a": "10.0.0.11", "europe-west1-c/web-b": "10.0.0.12"}
+var cloudNodes = map[string]string{"eni-0aaaaaaaaaaaaaaaa": "10.0.0.11", "eni-0bbbbbbbbbbbbbbbb": "10.0.0.12", "europe-west1-b/web-a": "10.0.0.11", "europe-west1-b/web-b": "10.0.0.12"}
 
 // cloudAPI simulates the parts of the providers' APIs that contrib/cloud uses. It also sets the route of its own host, which is the client.
 type cloudAPI struct {
@@ -62,7 +62,7 @@ func (c *cloudAPI) reset() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.owner, c.throttled, c.tables = "", false, map[string]string{"rtb-01111111111111111": "eni-0", "rtb-02222222222222222": "eni-0"}
-	c.aliases = map[string]*gcpNIC{"europe-west1-b/web-a": {"nic0", "first", []gcpRange{gcpPods}}, "europe-west1-c/web-b": {"nic0", "first", nil}}
+	c.aliases = map[string]*gcpNIC{"europe-west1-b/web-a": {"nic0", "first", []gcpRange{gcpPods}}, "europe-west1-b/web-b": {"nic0", "first", nil}}
 	c.deliverTo("")
 }
 
