@@ -65,7 +65,7 @@ func (s *service) initScriptSteps() []Step {
 	for _, r := range s.members {
 		if s.processes[r] && r.kind == kindProcess && oneOf(r.class, "lsb service upstart") {
 			unit, dir := shellWord(r.unit()), shellWord("/etc/systemd/system/"+r.unit()+".d")
-			commands = append(commands, "systemctl disable "+unit, fmt.Sprintf(
+			commands = append(commands, "if systemctl -q is-enabled "+unit+"; then systemctl disable "+unit+"; fi", fmt.Sprintf(
 				`if systemctl show -p SourcePath %s | grep -q init.d/; then mkdir -p %s && printf '[Service]\nRemainAfterExit=no\nGuessMainPID=yes\n' > %[2]s/init-script.conf; fi`, unit, dir))
 		}
 	}

@@ -1,0 +1,19 @@
+# A daemon that has only an init script, listens on the address, and finds its files through a link.
+arguments=config.crm
+prepare() {
+  cat > /etc/init.d/shopd <<'END'
+#!/bin/sh
+case $1 in
+start) start-stop-daemon --start --exec /bin/busybox -- httpd -p 10.77.0.51:80 -h /var/shop ;;
+stop) start-stop-daemon --stop --oknodo --exec /bin/busybox ;;
+esac
+END
+  chmod 755 /etc/init.d/shopd
+  systemctl daemon-reload
+}
+fill() {
+  mkdir -p /dev/drbd0/pages/cgi-bin; cd /dev/drbd0/pages; echo initial > 0
+  printf '#!/bin/sh\necho $QUERY_STRING > ../$QUERY_STRING && printf "\\r\\nwritten"\n' > cgi-bin/put; chmod 755 cgi-bin/put
+}
+put() { [ "$(curl -fsm 5 "http://10.77.0.51/cgi-bin/put?$1")" = written ]; }
+get() { [ "$(curl -fsm 5 http://10.77.0.51/0)" = initial ]; [ "$(curl -fsm 5 http://10.77.0.51/$1)" = $1 ]; }
