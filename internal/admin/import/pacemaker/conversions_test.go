@@ -44,6 +44,8 @@ func TestEveryVolumeAndReplicaIsAccountedFor(t *testing.T) {
 		{name: "an unused volume", resources: onVolume(data()), constraints: onDRBD, res: twoVolumes, want: list(comment, "not-carried volume 1")},
 		{name: "more volumes than volume groups", resources: onVolume(ocf("vg", "heartbeat:LVM", "volgrpname=v"), data("device=/dev/v/l")), constraints: onDRBD, res: twoVolumes,
 			want: list("not-carried volume 1: the CIB does not show")},
+		{name: "a volume group without an order", resources: onVolume(ocf("vg", "heartbeat:LVM", "volgrpname=v"), data("device=/dev/v/l")),
+			constraints: `<rsc_colocation rsc="g" with-rsc="ms" with-rsc-role="Master" score="INFINITY"/>`, want: list("assumes that the volume group is on DRBD", "is not ordered"), not: list(comment)},
 		{name: "two resources without files", resources: second + onVolume(data(), ocf("fs2", "heartbeat:Filesystem", "device=/dev/drbd1", "directory=/srv/two")),
 			constraints: onDRBD + strings.ReplaceAll(onDRBD, `"ms"`, `"ms2"`), want: list(`volume "two"`), not: list(comment)},
 		{name: "an agent on the device", resources: allFenced + onVolume(data(), ocf("x", "heartbeat:anything", "cmdline_options=--raw /dev/drbd1")), constraints: onDRBD, want: list(comment, "uses a DRBD device directly")},

@@ -68,6 +68,9 @@ func (c *converter) storage(s *service) {
 		earlier := r.earlier()
 		below := ofKind(earlier, kindDRBD)
 		group := slices.IndexFunc(earlier, func(vg *resource) bool { return vg.kind == kindVolumeGroup && vg.contains(device) })
+		if len(below) == 0 { // the order is missing, so only a resource without another user can be below
+			below = slices.DeleteFunc(slices.Clone(replicas), func(d *resource) bool { return d.usage.any() || len(d.earlier()) > 0 })
+		}
 		switch {
 		case group >= 0 && earlier[group].replica != nil:
 			r.replica = earlier[group].replica
