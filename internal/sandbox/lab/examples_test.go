@@ -58,7 +58,7 @@ var servedExamples = []served{
 
 func TestEveryExampleIsServedByATest(t *testing.T) {
 	for _, e := range examples.All() {
-		if e.Name == "podman" {
+		if e.Name == "podman" || e.Name == "vm" { // vm: see example_vm_test.go
 			continue // it needs systemd: see TestAPodmanContainerIsAFencedProcess in internal/test/machine
 		}
 		if !slices.ContainsFunc(servedExamples, func(s served) bool { return s.name == e.Name }) {
