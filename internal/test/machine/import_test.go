@@ -13,7 +13,7 @@ import (
 
 // importTools replaces what the machines lack. A directory or a file takes the place of each DRBD device.
 const importTools = `
-pcs() { :; }
+pcs() { :; }; vgchange() { :; }
 apt() { shift; dpkg -s "$@" >/dev/null; }
 mount() { command mount --bind -o ro "$3" "$4"; }
 editor() { echo secret-password > "$1"; }

@@ -3,6 +3,7 @@
 package crm
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -42,7 +43,7 @@ func (s statement) id() string {
 
 func statements(text []byte) (out []statement) {
 	continued := false
-	for i, line := range strings.Split(string(text), "\n") {
+	for i, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text)), "\n") {
 		line = strings.TrimSpace(line)
 		rest, continues := strings.CutSuffix(line, `\`)
 		switch words := strings.Fields(rest); {
@@ -67,11 +68,12 @@ func IsConfig(text []byte) bool {
 var (
 	keywords = strings.Fields(`node primitive monitor group clone ms master bundle rsc_template location colocation collocation order rsc_ticket property
 		rsc_defaults op_defaults fencing_topology fencing-topology role user acl_target acl_group tag alert xml`)
-	plainID    = lazyregexp.New(`^[\pL\pN_.:-]+$`)
-	plainAgent = lazyregexp.New(`^[A-Za-z0-9_.:/@+-]+$`)
-	xmlAgent   = lazyregexp.New(`\b(?:class|provider|type)\s*=\s*(?:"([^"]*)"|'([^']*)')`)
-	unnamedSet = lazyregexp.New(`^[a-z][a-z_-]*=`)
-	word       = lazyregexp.New(`[\pL\pN_.-]+`)
+	plainID      = lazyregexp.New(`^[\pL\pN_.:-]+$`)
+	plainAgent   = lazyregexp.New(`^[A-Za-z0-9_.:/@+-]+$`)
+	xmlAgent     = lazyregexp.New(`\b(?:class|provider|type)\s*=\s*(?:"([^"]*)"|'([^']*)')`)
+	escapedTwice = lazyregexp.New(`&amp;#\d+;`)
+	unnamedSet   = lazyregexp.New(`^[a-z][a-z_-]*=`)
+	word         = lazyregexp.New(`[\pL\pN_.-]+`)
 )
 
 // check refuses what crmsh would misuse: it passes the names of agents to a shell, and runs those agents for their metadata.
@@ -149,6 +151,13 @@ func Read(ctx context.Context, text []byte) (*cib.Element, error) {
 	if err != nil {
 		return nil, rejection(all, string(output))
 	}
+	// crmsh escapes characters outside ASCII twice.
+	xml = []byte(escapedTwice.ReplaceAllStringFunc(string(xml), func(escaped string) string {
+		if once := "&" + strings.TrimPrefix(escaped, "&amp;"); !bytes.Contains(text, []byte(once)) {
+			return once
+		}
+		return escaped
+	}))
 	root, err := cib.Read(xml)
 	if err != nil {
 		return nil, fmt.Errorf("in its translation by crmsh: %w", err)
@@ -186,7 +195,7 @@ func rejection(all []statement, output string) error {
 		}
 		for _, id := range word.FindAllString(line, -1) {
 			if s, ok := byID[id]; ok {
-				return fmt.Errorf("line %d: crmsh rejects this statement, or its ID occurs twice", s.line)
+				return fmt.Errorf("line %d: crmsh rejects this statement. Check the order of its words, the resources that it names, and that its ID is unique", s.line)
 			}
 		}
 	}
@@ -224,6 +233,11 @@ func numberLines(root *cib.Element, all []statement) error {
 	for _, s := range all {
 		if id := s.id(); id != s.words[0] && s.words[0] != "node" && s.words[0] != "monitor" && !found[strings.Trim(id, `:"'`)] {
 			return fmt.Errorf("line %d: crmsh has dropped this statement. Check the resources that it refers to", s.line)
+		}
+		for i := 2; s.words[0] == "group" && i < len(s.words) && plainID.MatchString(s.words[i]) && s.words[i] != "meta" && s.words[i] != "params"; i++ {
+			if !found[s.words[i]] {
+				return fmt.Errorf("line %d: member %d of the group is not defined", s.line, i-1)
+			}
 		}
 	}
 	return nil

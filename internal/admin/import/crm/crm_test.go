@@ -14,7 +14,7 @@ const sample = `node 1: a
 node $id="8a-1" b
 # a comment
 primitive data ocf:linbit:drbd \
-	params drbd_resource=r0
+	params drbd_resource=données
 primitive web lsb:web
 ms ms-data data meta notify=true
 colocation together inf: web ms-data:Master
@@ -40,6 +40,9 @@ func TestElementsHaveTheLinesOfTheirStatements(t *testing.T) {
 	got := map[string]int{}
 	root.Walk(func(e *cib.Element) bool {
 		got[e.Name+" "+e.Get("uname")+e.Get("name")+e.Get("type")] = e.Line
+		if value := e.Get("value"); e.Get("name") == "drbd_resource" && value != "données" {
+			t.Errorf("the value has become %q", value)
+		}
 		return true
 	})
 	for element, line := range map[string]int{"node a": 1, "node b": 2, "nvpair drbd_resource": 4, "primitive web": 6, "nvpair notify": 7, "rsc_colocation ": 8, "nvpair stonith-enabled": 9} {
@@ -55,6 +58,7 @@ func TestBadTextIsRefusedWithoutQuotingOrRunningIt(t *testing.T) {
 		"primitive x ocf:a:b;touch${IFS}" + marker + " params a=1":                              "line 11: the agent's name",
 		"primitive x \\\n lsb:../../bin/true":                                                   "line 11: the agent's name",
 		`xml <primitive id="x" class="lsb" type="$(touch ` + marker + `)"/>`:                    "line 11: the agent's name",
+		"group g web undefined meta a=1":                                                        "line 11: member 2",
 		"crm(live)configure# primitive x ocf:a:b params password=SECRET":                        "line 11 is not a statement",
 		"primitive x ocf:heartbeat:Dummy params password=SECRET op monitor interval=1 op op op": "line 11: crmsh rejects",
 		`primitive x ocf:heartbeat:Dummy params password="SECRET`:                               "quotation mark",

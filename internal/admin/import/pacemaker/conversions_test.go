@@ -114,7 +114,7 @@ func TestISCSI(t *testing.T) {
 			constraints: onDRBD + `<rsc_order first="k" then="g"/>`, not: list(comment, "not-carried", "portblock"),
 			want: list("dd if=/dev/drbd1 of=/srv/g-images/a-lun-with-a-long-name.img", "scsi_id="+id+",scsi_sn="+serial, "--initiator-address ALL", "portal=0.0.0.0:3260", "disable --wait k")},
 		{name: "access rules", resources: onVolume(target("allowed_initiators=iqn.2020-01.org.example:c 192.0.2.7", "incoming_username=u", "incoming_password=SECRET"), lun()), constraints: onDRBD,
-			want: list("--initiator-name iqn.2020-01.org.example:c", "--initiator-address 192.0.2.7", "--password /etc/hanode/g-u.chap", "account --op bind"), not: list("ALL", "SECRET", comment)},
+			want: list("--initiator-name iqn.2020-01.org.example:c", "--initiator-address 192.0.2.7", "--password /etc/hanode/g-1.chap", "account --op bind"), not: list("ALL", "SECRET", comment)},
 		{name: "a LUN with its own initiators", resources: onVolume(target(), lun("allowed_initiators=iqn.x")), constraints: onDRBD, want: list(comment)},
 		{name: "LUN 0", resources: onVolume(target(), lun("lun=0")), constraints: onDRBD, want: list("becomes LUN 1"), not: list(comment)},
 		{name: "text that tgtadm would split", resources: onVolume(target(), lun("scsi_sn=x --op delete")), constraints: onDRBD, want: list(comment), not: list("--op delete")},
@@ -156,10 +156,52 @@ func TestPostgreSQL(t *testing.T) {
 	requireMeanings(t, []meaning{
 		{name: "PAF", resources: paf() + ips, constraints: primary + `<rsc_colocation rsc="ro" with-rsc="ms" with-rsc-role="Slave" score="INFINITY"/>`, not: list(comment, "not-carried"),
 			want: list(`data_directory = "/var/lib/postgresql/15/main"`, `"-D", "/etc/postgresql/15/main"]`, `database = "db"`, "Make sure that a is the primary")},
-		{name: "the agent pgsql", resources: wrap("master", "ms", ocf("db", "heartbeat:pgsql", "rep_mode=async", "restore_command=cp", "primary_conninfo_opt=password=SECRET", "start_opt=-p 5433", "pgport=5433")) + ips,
+		{name: "the agent pgsql", resources: wrap("master", "ms", ocf("db", "heartbeat:pgsql", "rep_mode=async", "restore_command=cp", "primary_conninfo_opt=password=SECRET", "pgport=5433")) + ips,
 			constraints: primary + `<rsc_location rsc="ro"><rule score="200"><expression attribute="db-status" operation="eq" value="HS:sync"/></rule></rsc_location>`,
 			want:        list(`mode = "async"`, `"-p", "5433"]`, "port = 5433", "not-carried restore_command", `database = "db"`), not: list(comment, "SECRET")},
 		{name: "an old version", resources: paf("bindir=/usr/pgsql-9.6/bin") + ips, constraints: primary, want: list(comment, "version 9")},
+	})
+}
+
+func TestTheStepsKeepWhatTheyNeed(t *testing.T) {
+	const follows = `<rsc_colocation rsc="ms" rsc-role="Master" with-rsc="g" score="INFINITY"/><rsc_order first="ms" first-action="promote" then="g" then-action="start"/>`
+	vg := ocf("vg", "heartbeat:LVM", "volgrpname=v")
+	requireMeanings(t, []meaning{
+		{name: "DRBD follows its application", resources: onVolume(data()), constraints: follows, want: list("unmanage ms\n pcs resource disable --wait fs\n", "manage ms\n pcs resource disable --wait ms\n")},
+		{name: "DRBD starts after an address", resources: address("ip", "192.0.2.5") + onVolume(data()), want: list("pcs constraint delete first"),
+			constraints: onDRBD + `<rsc_colocation rsc="ms" rsc-role="Master" with-rsc="ip" score="INFINITY"/><rsc_order id="first" first="ip" then="ms" then-action="promote"/>`},
+		{name: "a volume group after an address", resources: onVolume(address("ip", "192.0.2.5"), vg, data("device=/dev/v/l")), constraints: onDRBD, want: list("--wait ip vg fs\n vgchange -ay v\n"), not: list("unmanage")},
+		{name: "a dependent that stays behind", resources: unit("x") + ocf("y", "heartbeat:galera"), constraints: `<rsc_order first="x" then="y"/>`, want: list("depends on it: y.")},
+		{name: "a subvolume", resources: onVolume(data("options=subvol=@data")), constraints: onDRBD, want: list("mount -o 'ro,subvol=@data'")},
+		{name: "a guest next to a file system", resources: allFenced + onVolume(vg, data("device=/dev/v/l"), ocf("vm", "heartbeat:VirtualDomain", "config=/srv/data/vm.xml")), constraints: onDRBD,
+			want: list("[ $d -ef /dev/v/l ] || (umask", "editor /srv/data/vm.xml\n hanode volume adopt")},
+		{name: "a service of nothing", resources: ocf("m", "pacemaker:ClusterMon"), not: list("service \"m\" {", "Stop m")},
+	})
+}
+
+func TestAccessIsNeverWidened(t *testing.T) {
+	export := func(id, clients, options string, more ...string) string {
+		return ocf(id, "heartbeat:exportfs", append(more, "directory=/srv/data", "clientspec="+clients, "options="+options)...)
+	}
+	target := func(id string, list ...string) string {
+		return ocf(id, "heartbeat:iSCSITarget", append(list, "iqn=iqn."+id)...) + ocf("lun-"+id, "heartbeat:iSCSILogicalUnit", "target_iqn=iqn."+id, "lun=1", "path=/dev/drbd0")
+	}
+	server := ocf("nfsd", "heartbeat:nfsserver")
+	const hostFirst = "}' >> /etc/ganesha/g.conf\n echo 'CLIENT { Clients = 192.0.2.5; Access_Type = RO;"
+	requireMeanings(t, []meaning{
+		{name: "a host precedes its network", resources: onVolume(data(), export("n", "192.0.2.0/24", "rw"), export("h", "192.0.2.5", "ro")), constraints: onDRBD, want: list(hostFirst)},
+		{name: "two cloned roots", resources: wrap("clone", "k", export("h", "192.0.2.5", "ro", "fsid=0")) + wrap("clone", "k2", export("n", "192.0.2.0/24", "rw", "fsid=0")) + onVolume(data(), server),
+			constraints: onDRBD, want: list(hostFirst, "192.0.2.0/24")},
+		{name: "a disabled root", resources: wrap("clone", "k", meta("target-role=Stopped"), export("n", "*", "rw", "fsid=0")) + onVolume(data(), server), constraints: onDRBD, not: list("Clients = *")},
+		{name: "all of IPv4", resources: onVolume(data(), export("n", "0.0.0.0/0", "all_squash,no_all_squash")), constraints: onDRBD, not: list("Clients = *", "All_Squash")},
+		{name: "an export outside DRBD", resources: allFenced + wrap("clone", "k", script("d", "nfs")) + onVolume(data(), export("n", "*", "ro")) + export("other", "*", "ro", "directory=/home"),
+			constraints: onDRBD, want: list(comment + `"other"`)},
+		{name: "one user with two passwords", resources: onVolume(target("t", "incoming_username=u", "incoming_password=1"), target("u", "incoming_username=u", "incoming_password=2")), constraints: onDRBD, want: list(comment)},
+		{name: "separate portals", resources: onVolume(target("t", "portals=192.0.2.5"), target("u", "portals=192.0.2.6")), constraints: onDRBD, want: list(comment)},
+		{name: "a port that stays blocked", resources: wrap("group", "g", ocf("b", "heartbeat:portblock", "action=block", "portno=3306"), ocf("u", "heartbeat:portblock", "action=unblock", "portno=80")), want: list(comment)},
+		{name: "the password of a CIFS mount", resources: allFenced + ocf("m", "heartbeat:Filesystem", "device=//h/s", "options=username=u,pass=SECRET"), not: list("SECRET")},
+		{name: "a rule for the primary", resources: wrap("master", "ms", ocf("db", "heartbeat:pgsql", "rep_mode=sync")) + unit("app"), want: list(comment + `"app"`), not: list("readers {"),
+			constraints: `<rsc_location rsc="app"><rule score="-INFINITY"><expression attribute="db-status" operation="ne" value="PRI"/></rule></rsc_location>`},
 	})
 }
 

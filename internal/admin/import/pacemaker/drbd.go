@@ -104,7 +104,7 @@ func (c *converter) accountVolumes(r *resource) {
 	case n > 1 && !r.usage.whole: // a virtual machine needs two primaries only during a live migration
 		r.refuse("hanode has one active node, and cannot replace DRBD in dual-primary mode")
 	case !r.usage.any():
-		r.refuse("no file system, iSCSI LUN or virtual machine of its service uses this device, so the import cannot tell how to store its data")
+		r.refuse("the import cannot link it to a file system, an iSCSI LUN or a virtual machine, so it cannot tell how to store its data")
 	case len(section.Find("stacked-on-top-of")) > 0:
 		r.refuse("it is a stacked DRBD resource. For a second site, write a remote block")
 	}
@@ -181,6 +181,9 @@ func (c *converter) mode(r *resource, volume string) string {
 		c.drbd.fates[protocol] = f
 	default:
 		c.drbd.fates[protocol] = missing("the protocol must be A, B or C")
+	}
+	for _, own := range slices.Concat(section.Find("connection", "net", "protocol"), section.Find("connection-mesh", "net", "protocol")) {
+		c.drbd.fates[own] = fate{convert.Otherwise, "a volume has one mode for all of its replicas, which is " + mode + ". For a distant replica, write a remote block"}
 	}
 	if section == nil {
 		c.tell(r.element, convert.Otherwise, "its resource file was not given, so the import assumes protocol C, a disk on every node, and no volume that the CIB does not use")

@@ -58,31 +58,32 @@ type node struct {
 
 type converter struct {
 	report
-	askAgent    func(agent string) error // Input.MaySwitchOn
-	config      *element
-	ids         map[string]*element
-	nodes       []*node
-	properties  options
-	defaults    options // rsc_defaults
-	opDefaults  options
-	resources   map[string]*resource // including groups and clones
-	primitives  []*resource
-	relations   []*relation
-	services    []*service
-	drbd        drbdConfig
-	fenceBlocks []string
-	fenced      map[*node]bool
-	nfsRoot     *resource // a cloned export with fsid=0
-	nfsCount    int       // the services with NFS-Ganesha
-	targetCount int       // the services with tgtd
-	steps       []Step
-	work        int // see spend
+	askAgent      func(agent string) error // Input.MaySwitchOn
+	config        *element
+	ids           map[string]*element
+	nodes         []*node
+	properties    options
+	defaults      options // rsc_defaults
+	opDefaults    options
+	resources     map[string]*resource // including groups and clones
+	primitives    []*resource
+	relations     []*relation
+	services      []*service
+	drbd          drbdConfig
+	fenceBlocks   []string
+	fenced        map[*node]bool
+	serverOmitted map[kind]bool // the agents whose cloned server is redundant
+	nfsRoots      []*resource   // the cloned exports with fsid=0
+	nfsCount      int           // the services with NFS-Ganesha
+	targetCount   int           // the services with tgtd
+	steps         []Step
+	work          int // see spend
 }
 
 // Import converts a setup.
 func Import(in Input) (*Result, error) {
 	c := &converter{report: newReport(in.File), askAgent: in.MaySwitchOn, config: cmp.Or(in.CIB.Child("configuration"), in.CIB), ids: map[string]*element{},
-		resources: map[string]*resource{}, fenced: map[*node]bool{}}
+		resources: map[string]*resource{}, fenced: map[*node]bool{}, serverOmitted: map[kind]bool{}}
 	c.config.Walk(func(e *element) bool {
 		if id := e.Get("id"); id != "" && c.ids[id] == nil && !slices.Contains([]string{"resource_ref", "obj_ref", "role", "node"}, e.Name) {
 			c.ids[id] = e

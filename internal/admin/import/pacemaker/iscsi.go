@@ -98,9 +98,13 @@ func (c *converter) target(s *service, r *resource, tid int, word func(name, val
 		calls = append(calls, fmt.Sprintf("--mode target --op bind --tid %d --initiator-%s %s", tid, by, word("allowed_initiators", initiator)))
 	}
 	if user := r.params.value("incoming_username"); user != "" {
-		file := "/etc/hanode/" + s.name + "-" + convert.Name(user, "user", func(string) bool { return false }) + ".chap"
-		if create := "--mode account --op new --user " + word("incoming_username", user) + " --password " + file; !slices.Contains(s.targetCalls, create) {
-			calls = append(calls, create)
+		targets := ofKind(s.members, kindTarget)
+		first := slices.IndexFunc(targets, func(t *resource) bool { return t.params.value("incoming_username") == user })
+		file := fmt.Sprintf("/etc/hanode/%s-%d.chap", s.name, first+1)
+		if targets[first].params.value("incoming_password") != r.params.value("incoming_password") {
+			r.refuse("tgtd has one password for each user, and " + targets[first].id + " gives this user another")
+		} else if targets[first] == r {
+			calls = append(calls, "--mode account --op new --user "+word("incoming_username", user)+" --password "+file)
 			s.setup = append(s.setup, Step{"On every node of " + s.name + ", write the incoming_password of " + oneLine(r.id) + " to " + file + ".",
 				[]string{"install -D -m 600 /dev/null " + file, "editor " + file}})
 		}
@@ -170,6 +174,9 @@ func (c *converter) lun(s *service, r, target *resource, tid int, word func(name
 // portals returns where tgtd listens. Services that can share a node listen on their own addresses only.
 func (c *converter) portals(s *service, last *resource, targets []*resource) (out []netip.AddrPort) {
 	for _, t := range targets {
+		if t.params.value("portals") != targets[0].params.value("portals") {
+			last.refuse("tgtd offers every target at every portal, and " + t.id + " has other portals than " + targets[0].id)
+		}
 		for portal := range strings.FieldsSeq(cmp.Or(strings.TrimSpace(t.params.value("portals")), "0.0.0.0:3260")) {
 			at, err := netip.ParseAddrPort(portal)
 			if err != nil {

@@ -35,11 +35,27 @@ func (r *resource) isRootExport() bool {
 	return oneOf(r.params.value("fsid"), "0 root") || slices.Contains(strings.Split(r.params.value("options"), ","), "fsid=0")
 }
 
-// clientBlock converts the clients and the options of an export.
-func (r *resource) clientBlock() string {
+// client is a CLIENT block. NFS-Ganesha uses the first that matches, and the kernel the one with the lowest rank.
+type client struct {
+	rank  int
+	block string
+}
+
+// The ranks of exports(5).
+const (
+	rankHost = iota
+	rankNetwork
+	rankWildcard
+	rankNetgroup
+	rankAnyone
+)
+
+// clients converts the clients and the options of an export.
+func (r *resource) clients() (out []client) {
 	settings := map[string]string{"Access_Type": "RO", "Squash": "Root_Squash", "PrivilegedPort": "true", "Anonymous_uid": "65534", "Anonymous_gid": "65534"}
-	options := mountOptions(r)
-	for _, o := range options {
+	squashAll := false
+	for _, o := range mountOptions(r) {
+		squashAll = o == "all_squash" || squashAll && o != "no_all_squash"
 		if m := anonymous.FindStringSubmatch(o); m != nil {
 			settings["Anonymous_"+m[1]] = m[2]
 		} else if pair, known := exportOptions[o]; pair[0] != "" {
@@ -49,36 +65,40 @@ func (r *resource) clientBlock() string {
 			r.refuse("the import cannot convert its export option " + name)
 		}
 	}
-	if slices.Contains(options, "all_squash") {
+	if squashAll {
 		settings["Squash"] = "All_Squash"
 	}
-	clients := strings.Fields(r.params.value("clientspec"))
-	for i, client := range clients {
-		client = strings.NewReplacer("[", "", "]", "").Replace(client)
-		if addr, mask, ok := strings.Cut(client, "/"); ok && net.ParseIP(mask).To4() != nil {
-			if ones, total := net.IPMask(net.ParseIP(mask).To4()).Size(); total != 0 {
-				client = fmt.Sprintf("%s/%d", addr, ones)
-			}
-		}
-		prefix, err := netip.ParsePrefix(client)
-		switch {
-		case !nfsClient.MatchString(client) || strings.Contains(client, "/") && err != nil:
-			r.refuse("its clientspec is not a list of hosts and networks")
-		case err == nil && prefix.Bits() == 0:
-			client = "*"
-		case err == nil:
-			client = prefix.Masked().String()
-		}
-		clients[i] = client
-	}
-	if len(clients) == 0 {
-		r.refuse("it has no clientspec")
-	}
-	text := "CLIENT { Clients = " + strings.Join(clients, ", ") + ";"
+	var text string
 	for _, name := range keys(settings) {
 		text += " " + name + " = " + settings[name] + ";"
 	}
-	return text + " }"
+	for name := range strings.FieldsSeq(strings.NewReplacer("[", "", "]", "").Replace(r.params.value("clientspec"))) {
+		if addr, mask, ok := strings.Cut(name, "/"); ok && net.ParseIP(mask).To4() != nil {
+			if ones, total := net.IPMask(net.ParseIP(mask).To4()).Size(); total != 0 {
+				name = fmt.Sprintf("%s/%d", addr, ones)
+			}
+		}
+		rank := rankHost
+		switch prefix, err := netip.ParsePrefix(name); {
+		case !nfsClient.MatchString(name) || strings.Contains(name, "/") && err != nil:
+			r.refuse("its clientspec is not a list of hosts and networks")
+		case err == nil && prefix.Bits() == 0: // two halves mean the same in every version of NFS-Ganesha
+			rank, name = rankNetwork, map[bool]string{true: "0.0.0.0/1, 128.0.0.0/1", false: "::/1, 8000::/1"}[prefix.Addr().Is4()]
+		case err == nil:
+			rank, name = rankNetwork, prefix.Masked().String()
+		case name == "*":
+			rank = rankAnyone
+		case name[0] == '@':
+			rank = rankNetgroup
+		case strings.ContainsAny(name, "*?"):
+			rank = rankWildcard
+		}
+		out = append(out, client{rank, "CLIENT { Clients = " + name + ";" + text + " }"})
+	}
+	if len(out) == 0 {
+		r.refuse("it has no clientspec")
+	}
+	return out
 }
 
 // nfs converts an NFS server or an export. The last of them in a service becomes the process NFS-Ganesha, which is set up as in the example nfs.
@@ -128,11 +148,8 @@ func (c *converter) nfs(s *service, r *resource) {
 
 // exports returns the lines of the EXPORT blocks, and the file system that contains them. It refuses last if an export cannot be converted.
 func (c *converter) exports(s *service, last *resource, config string) (lines []string, home string) {
-	all, root := ofKind(s.members, kindExport), ""
-	if c.nfsRoot != nil {
-		all = append([]*resource{c.nfsRoot}, all...)
-	}
-	clients := map[string][]string{}
+	all, root := slices.Concat(c.nfsRoots, ofKind(s.members, kindExport)), ""
+	clients := map[string][]client{}
 	var dirs []string
 	for _, e := range all {
 		dir := path.Clean(e.params.value("directory"))
@@ -142,7 +159,7 @@ func (c *converter) exports(s *service, last *resource, config string) (lines []
 				continue // it only holds the mount points
 			}
 		}
-		block := e.clientBlock()
+		blocks := e.clients()
 		switch {
 		case !exportPath.MatchString(dir):
 			e.refuse("its directory has characters that the import cannot write to " + config)
@@ -158,7 +175,7 @@ func (c *converter) exports(s *service, last *resource, config string) (lines []
 		if home = path.Clean(fs.params.value("directory")); clients[dir] == nil {
 			dirs = append(dirs, dir)
 		}
-		clients[dir] = append(clients[dir], block)
+		clients[dir] = append(clients[dir], blocks...)
 	}
 	if len(dirs) == 0 {
 		// A file system that only holds the kernel server's state is the last choice.
@@ -180,7 +197,11 @@ func (c *converter) exports(s *service, last *resource, config string) (lines []
 			pseudo = path.Join("/", strings.TrimPrefix(dir, path.Clean(root)))
 		}
 		lines = append(lines, fmt.Sprintf(`EXPORT { Export_Id = %d; Filesystem_Id = 1.1; Path = "%s"; Pseudo = "%s"; Access_Type = None; FSAL { Name = VFS; fsid_type = Major64; }`, i+1, dir, pseudo))
-		lines = append(append(lines, clients[dir]...), "}")
+		slices.SortStableFunc(clients[dir], func(a, b client) int { return a.rank - b.rank })
+		for _, client := range clients[dir] {
+			lines = append(lines, client.block)
+		}
+		lines = append(lines, "}")
 	}
 	return lines, home
 }

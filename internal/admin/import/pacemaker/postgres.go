@@ -54,6 +54,9 @@ func (c *converter) database(s *service, r *resource) {
 	if config := p.value("config"); config != "" {
 		start = append(start, "-c", "config_file="+config)
 	}
+	if p["pgport"] != nil {
+		start = append(start, "-p", strconv.Itoa(port))
+	}
 	if host := p.value("pghost"); strings.HasPrefix(host, "/") && plainWord.MatchString(host) {
 		socket = host
 		c.carry(r, "the check of PostgreSQL", "pghost")
@@ -90,6 +93,16 @@ func (c *converter) followsStandby(rule *element, services []*service) bool {
 	id, isStatus := strings.CutSuffix(rule.Children[0].Get("attribute"), "-status")
 	db := c.resources[id]
 	if !isStatus || db == nil || db.kind != kindDatabase || slices.Contains(services, db.service) {
+		return false
+	}
+	// The rules that follow the preference for a standby describe the fallback to the primary.
+	x := rule.Children[0]
+	points, _ := score(rule.Get("score"))
+	prefers := points > 0 && x.Get("operation") == "eq" && strings.HasPrefix(x.Get("value"), "HS:")
+	if !prefers && slices.ContainsFunc(services, func(s *service) bool { return s.reads != db.service }) {
+		for _, s := range services {
+			s.block(rule, "a rule places it by the state of "+db.id+". Add requires or readers")
+		}
 		return false
 	}
 	for _, s := range services {

@@ -38,9 +38,14 @@ func (c *converter) process(s *service, r *resource) {
 		return
 	}
 	if r.kind == kindGuest && s.images != nil {
-		file := shellWord(cmp.Or(r.params.value("config", "xmfile"), "FILE"))
-		s.setup = append(s.setup, Step{"On every node of " + s.name + ", replace each DRBD device or logical volume in the definition of " + oneLine(r.id) +
-			" with its file in " + s.images.dir + ", as a raw disk.", []string{"editor " + file}})
+		file := cmp.Or(r.params.value("config", "xmfile"), "FILE")
+		edit := Step{"replace each DRBD device or logical volume in the definition of " + oneLine(r.id) + " with its file in " + s.images.dir + ", as a raw disk.",
+			[]string{"editor " + shellWord(file)}}
+		if s.filesystemOf(file).isVolume() {
+			s.edits = append(s.edits, edit)
+		} else {
+			s.setup = append(s.setup, Step{"On every node of " + s.name + ", " + edit.What, edit.Commands})
+		}
 	}
 	r.name, s.processes[r] = s.label("process", r.id), true
 	process := "process " + convert.Quote(r.name)

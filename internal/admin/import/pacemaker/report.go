@@ -84,7 +84,7 @@ func describe(e *element) string {
 
 var (
 	secretName  = lazyregexp.New(`(?i)(^|[_-])(pass|pw|pwd|psk|key|kg|credentials?)$`)
-	secretValue = lazyregexp.New(`(?i)://[^/@\s]*:[^/\s]*@|(passw(or)?d|secret|token|pwd)\s*[= ]\s*\S|(^|\s)(sshpass\s|(?-i:-P)\s*[^\s\d]|-p\s*[^\s\d/])`)
+	secretValue = lazyregexp.New(`(?i)://[^/@\s]*:[^/\s]*@|(passw(or)?d|secret|token|pwd)\s*[= ]\s*\S|(^|\s)(sshpass\s|\S*\bpass=|(?-i:-P)\s*[^\s\d]|-p\s*[^\s\d/])`)
 )
 
 // isSecret reports whether a parameter is a password, or has one inside a URL or a command line.

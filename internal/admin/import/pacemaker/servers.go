@@ -17,6 +17,7 @@ const (
 
 var (
 	ganeshaSuffices = notNeeded("NFS-Ganesha runs in each service that has exports, and needs no other NFS daemon")
+	leftDisabled    = fate{convert.Otherwise, "it is disabled in Pacemaker, so the service runs without it"}
 	tgtdSuffices    = notNeeded("tgtd runs in each service that has an iSCSI target")
 )
 
@@ -33,14 +34,16 @@ func (c *converter) omitHelpers() {
 			r.omit(missing("a service moves if the interface of one of its virtual IPs has no link. For another interface, add a check with ping"))
 		case onDRBD && r.isUnit("drbd"):
 			r.omit(notNeeded("volumes do not use DRBD"))
-		case !onDRBD || !r.everywhere():
+		case !onDRBD || !r.everywhere() || r.isStopped() || r.clone().isStopped():
 		case exports && (r.kind == kindNFSServer || r.isUnit(nfsHelpers)):
 			r.omit(ganeshaSuffices)
+			c.serverOmitted[kindExport] = true
 		case r.kind == kindExport && r.isRootExport():
-			c.nfsRoot = r
+			c.nfsRoots = append(c.nfsRoots, r)
 			r.omit(fate{convert.Otherwise, "NFS-Ganesha has its own root for NFSv4 paths. It exports this directory only if that is on a file system of its service"})
 		case targets && r.isUnit(iscsiDaemons):
 			r.omit(tgtdSuffices)
+			c.serverOmitted[kindTarget] = true
 		}
 	}
 }
@@ -53,7 +56,7 @@ func (c *converter) omitDisabled(s *service) {
 			!c.spend(len(c.relations)) || slices.ContainsFunc(c.relations, needed) || s.members[0].isStopped() {
 			return
 		}
-		r.omit(fate{convert.Otherwise, "it is disabled in Pacemaker, so the service runs without it"})
+		r.omit(leftDisabled)
 	}
 }
 
@@ -66,12 +69,18 @@ func (c *converter) chooseServers(s *service) {
 		return r.kind == kindNFSServer && r.class == "ocf" || r.kind == kindExport && s.filesystemOf(r.params.value("directory")).isVolume()
 	}) || len(ofKind(s.members, kindNFSServer)) > 0 && slices.ContainsFunc(s.members, (*resource).isVolume)
 	nfs = nfs && !s.members[0].everywhere()
-	action := func(name string) bool {
-		return slices.ContainsFunc(s.members, func(r *resource) bool { return r.agent == "portblock" && r.params.value("action") == name })
+	paired := func(r *resource) bool {
+		differs := func(o *resource, name string) bool { return o.params.value(name) != r.params.value(name) }
+		return slices.ContainsFunc(s.members, func(o *resource) bool {
+			return o.agent == "portblock" && differs(o, "action") && !differs(o, "portno") && !differs(o, "protocol") && !differs(o, "ip")
+		})
 	}
 	for _, r := range s.members {
 		switch {
 		case !iscsi && (r.kind == kindTarget || r.kind == kindLUN), !nfs && (r.kind == kindNFSServer || r.kind == kindExport):
+			if c.serverOmitted[r.kind] {
+				r.refuse("its data is not on DRBD, and it needs the cloned server that the import replaces for the data on DRBD")
+			}
 			r.kind = kindProcess
 		case iscsi && r.isUnit(iscsiDaemons):
 			r.omit(tgtdSuffices)
@@ -79,7 +88,7 @@ func (c *converter) chooseServers(s *service) {
 			r.refuse("its LUNs are in its own configuration, so the import cannot copy them. See hanode spec example iscsi")
 		case nfs && (r.isUnit(nfsHelpers) || r.isUnit("rpcbind portmap") || r.agent == "nfsnotify"):
 			r.omit(ganeshaSuffices)
-		case r.agent == "portblock" && action("block") && action("unblock"):
+		case r.agent == "portblock" && paired(r):
 			r.omit(fate{convert.Otherwise, "the port is not blocked, so a client that connects before the server listens is refused and has to retry"})
 		}
 	}

@@ -34,6 +34,7 @@ type service struct {
 
 	volumes []*volume
 	images  *volume // one of volumes, or nil
+	edits   []Step  // of the copied files, before they are adopted
 	setup   []Step  // after it is stopped in Pacemaker
 
 	targetCalls, lunCalls []string // of tgtadm
@@ -54,6 +55,11 @@ func (s *service) block(at *element, why string) {
 	if s.blocked == "" {
 		s.blocked, s.blockedAt = why, at
 	}
+}
+
+// inSpec reports whether the spec runs the service. It does not if the service is a comment, or if all of its resources are redundant.
+func (s *service) inSpec() bool {
+	return s.blocked == "" && len(ofKind(s.members, kindRedundant)) < len(s.members)
 }
 
 func (s *service) label(kind, name string) string {
@@ -99,7 +105,7 @@ func (c *converter) convert(s *service) {
 			c.tellAll(r.element, convert.Missing, r.why)
 			s.block(r.element, "its resource "+r.id+" was not converted")
 		}
-		if r.kind != kindRedundant {
+		if r.instead != leftDisabled {
 			c.enabled(s, r)
 		}
 		for p := r.parent; p != nil; p = p.parent {

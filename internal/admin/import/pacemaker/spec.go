@@ -26,7 +26,7 @@ func (c *converter) writeSpec(clusterBlock string) (string, error) {
 			if count == cluster.MaxServices {
 				s.block(s.origin.element, fmt.Sprintf("a cluster can have at most %d services", cluster.MaxServices))
 			}
-			if s.blocked == "" {
+			if s.inSpec() {
 				part := s.text()
 				live.WriteString(part)
 				owners, count = append(owners, slices.Repeat([]*service{s}, strings.Count(part, "\n"))...), count+1
@@ -85,7 +85,7 @@ func (s *service) text() string {
 	for i, list := range [][]*service{s.requires, s.apart, s.after} {
 		var names []string
 		for _, other := range list {
-			if other.blocked == "" || s.blocked != "" {
+			if other.inSpec() || s.blocked != "" {
 				names = append(names, other.name)
 			}
 		}
@@ -94,8 +94,10 @@ func (s *service) text() string {
 		}
 	}
 	text := fmt.Sprintf("service %q {\n%s%s}\n", s.name, keys, s.body.String())
-	if s.blocked == "" {
+	if s.inSpec() {
 		return "\n" + text
+	} else if s.blocked == "" {
+		return ""
 	}
 	out := "\n# Not converted, because " + oneLine(s.blocked) + ".\n"
 	for line := range strings.Lines(string(spec.Format([]byte(text)))) {

@@ -9,54 +9,105 @@ import (
 
 // migrationSteps describes how to hand each service over, and how to copy the data of its volumes.
 func (c *converter) migrationSteps() {
-	var wait []string
-	for _, s := range c.services {
-		if s.blocked != "" {
+	if !slices.ContainsFunc(c.services, (*service).inSpec) {
+		return
+	}
+	// Pacemaker stops what depends on a disabled resource.
+	stranded, prerequisites := map[*resource][]*service{}, map[*service][]*relation{}
+	for _, rel := range c.relations {
+		thens := rel.then.members()
+		if rel.score != infinity || rel.stopsOnly || len(thens) == 0 {
 			continue
 		}
-		c.steps = slices.Concat(c.steps, []Step{s.handover()}, s.initScriptSteps(), s.setup)
-		if len(s.volumes)+len(ofKind(s.members, kindDatabase)) > 0 {
-			wait = append(wait, "hanode wait "+s.name+" --for protected")
+		if s := thens[0].service; s.blocked != "" {
+			for _, r := range rel.first.leaves {
+				stranded[r] = append(stranded[r], s)
+			}
+		} else if len(ofKind(thens, kindDRBD)) > 0 && len(ofKind(rel.first.leaves, kindDRBD)) < len(rel.first.leaves) {
+			prerequisites[s] = append(prerequisites[s], rel)
 		}
 	}
-	if slices.ContainsFunc(c.services, func(s *service) bool { return s.blocked == "" }) {
-		for _, r := range c.primitives {
-			if r.everywhere() && (r.instead == ganeshaSuffices || r.instead == tgtdSuffices) {
-				c.steps = append(c.steps, Step{"Stop " + oneLine(r.id) + ", whose port the new server needs.", []string{"pcs resource disable --wait " + shellWord(r.clone().id)}})
+	alsoStops := func(resources ...*resource) string {
+		names := map[string]bool{}
+		for _, r := range resources {
+			for _, s := range stranded[r] {
+				names[oneLine(s.origin.id)] = true
 			}
 		}
-		c.steps = append(c.steps, Step{"Apply the spec.", append([]string{"hanode apply FILE"}, wait...)})
+		if len(names) == 0 {
+			return ""
+		}
+		return " This also stops what was not converted and depends on it: " + strings.Join(keys(names), ", ") + ". Convert that first."
 	}
+	apply := []string{"hanode apply FILE"}
+	for _, s := range c.services {
+		if s.inSpec() {
+			steps := s.handover(prerequisites[s])
+			steps[0].What += alsoStops(s.members...)
+			c.steps = append(c.steps, slices.Concat(steps, s.initScriptSteps(), s.setup)...)
+			if len(s.volumes)+len(ofKind(s.members, kindDatabase)) > 0 {
+				apply = append(apply, "hanode wait "+s.name+" --for protected")
+			}
+		}
+	}
+	for _, r := range c.primitives {
+		if r.everywhere() && (r.instead == ganeshaSuffices || r.instead == tgtdSuffices) {
+			c.steps = append(c.steps, Step{"Stop " + oneLine(r.id) + ", which the new server replaces." + alsoStops(r), []string{disable(shellWord(r.clone().id))}})
+		}
+	}
+	c.steps = append(c.steps, Step{"Apply the spec.", apply})
 }
 
-// handover stops a service in Pacemaker, and copies its data.
-func (s *service) handover() Step {
-	var applications, storage []string
+func disable(ids ...string) string { return "pcs resource disable --wait " + strings.Join(ids, " ") }
+
+// handover stops a service in Pacemaker, and copies its data. DRBD must stay Primary meanwhile, even if it has prerequisites among the applications.
+func (s *service) handover(prerequisites []*relation) []Step {
+	var applications, storage, groups []string
+	isStorage := func(r *resource) bool { return r.kind == kindDRBD || r.kind == kindVolumeGroup && r.replica != nil }
 	for _, r := range s.members {
-		switch id := shellWord(cmp.Or(r.clone(), r).id); {
-		case r.kind == kindDRBD || r.kind == kindVolumeGroup && r.replica != nil:
-			storage = append(storage, id)
-		case !slices.Contains(applications, id):
-			applications = append(applications, id)
+		id := shellWord(cmp.Or(r.clone(), r).id)
+		list := &applications
+		if r.kind == kindVolumeGroup && isStorage(r) && slices.ContainsFunc(r.earlier(), func(p *resource) bool { return !isStorage(p) }) {
+			groups = append(groups, shellWord(r.params.value("volgrpname", "vgname"))) // it stops with what precedes it
+		} else if isStorage(r) {
+			list = &storage
+		}
+		if !slices.Contains(*list, id) {
+			*list = append(*list, id)
 		}
 	}
-	disable := func(ids []string) string { return "pcs resource disable --wait " + strings.Join(ids, " ") }
-	commands := []string{disable(applications)}
 	if len(s.volumes) == 0 {
+		what := "Stop " + s.name + " in Pacemaker."
 		if len(ofKind(s.members, kindDatabase)) > 0 {
-			return Step{fmt.Sprintf("Make sure that %s is the primary, because hanode starts %s from its data. Then stop it in Pacemaker.", s.nodes[0].name, s.name), commands}
+			what = fmt.Sprintf("Make sure that %s is the primary, because hanode starts %s from its data. Then stop it in Pacemaker.", s.nodes[0].name, s.name)
 		}
-		return Step{"Stop " + s.name + " in Pacemaker.", commands}
+		return []Step{{what, []string{disable(applications...)}}}
 	}
+	var before, after []string
+	if len(prerequisites) > 0 {
+		before, after = []string{"pcs resource unmanage " + strings.Join(storage, " ")}, []string{"pcs resource manage " + strings.Join(storage, " ")}
+	}
+	for _, rel := range prerequisites { // an unmanaged resource would keep those that are ordered before it from stopping
+		if command := "pcs constraint delete " + shellWord(rel.Get("id")); rel.order && !slices.Contains(before, command) {
+			before = append(before, command)
+		}
+	}
+	commands := append(before, disable(applications...))
+	if len(groups) > 0 {
+		commands, after = append(commands, "vgchange -ay "+strings.Join(groups, " ")), append([]string{"vgchange -an " + strings.Join(groups, " ")}, after...)
+	}
+	var adoptions []string
 	for _, v := range s.volumes {
-		commands = append(commands, v.copying...)
+		commands, adoptions = append(commands, v.copying...), append(adoptions, "hanode volume adopt "+s.name+"/"+v.name+" --from "+shellWord(v.dir))
 	}
-	commands = append(commands, disable(storage))
-	for _, v := range s.volumes {
-		commands = append(commands, "hanode volume adopt "+s.name+"/"+v.name+" --from "+shellWord(v.dir))
+	steps := []Step{{fmt.Sprintf("Stop %s in Pacemaker, and copy its data once. Run this on %s, where DRBD must be Primary and UpToDate. Each node needs space for the data outside DRBD.",
+		s.name, s.nodes[0].name), slices.Concat(commands, after, []string{disable(storage...)})}}
+	for _, edit := range s.edits {
+		steps = append(steps, Step{"On " + s.nodes[0].name + ", " + edit.What, edit.Commands})
 	}
-	return Step{fmt.Sprintf("Stop %s in Pacemaker, and copy its data once. Run this on %s, where DRBD must be Primary and UpToDate. Each node needs space for the data outside DRBD.",
-		s.name, s.nodes[0].name), commands}
+	last := &steps[len(steps)-1]
+	last.Commands = append(last.Commands, adoptions...)
+	return steps
 }
 
 // initScriptSteps makes systemd track the daemons of init scripts. A package that ships its own unit needs no override.

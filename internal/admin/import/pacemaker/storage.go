@@ -89,6 +89,8 @@ func (c *converter) storage(s *service) {
 		for _, r := range slices.Backward(guest.earlier()) {
 			if below := ofKind(r.earlier(), kindDRBD); r.kind == kindVolumeGroup && r.replica == nil && len(below) > 0 {
 				use(r, below)
+			}
+			if r.kind == kindVolumeGroup && r.replica != nil {
 				r.usage.whole = true
 			}
 		}
@@ -185,10 +187,13 @@ const neutralOptions = `defaults rw async auto noauto _netdev nofail atime noati
 
 func (c *converter) filesystem(s *service, fs *resource) {
 	var lost []string
+	source := "ro"
 	for _, o := range mountOptions(fs) {
 		if name, _, _ := strings.Cut(o, "="); name == "ro" {
 			fs.refuse("it is mounted read-only, and a volume would allow writes")
 			return
+		} else if oneOf(name, "subvol subvolid") {
+			source += "," + o
 		} else if !oneOf(name, neutralOptions) {
 			lost = append(lost, name)
 		}
@@ -196,7 +201,7 @@ func (c *converter) filesystem(s *service, fs *resource) {
 	dir := path.Clean(fs.params.value("directory"))
 	v := c.addVolume(s, fs, fs.replica, path.Base(dir), dir)
 	old := "/mnt/drbd-" + s.name + "-" + v.name
-	v.copying = []string{"mkdir -p " + old, "mount -o ro " + shellWord(fs.device()) + " " + old,
+	v.copying = []string{"mkdir -p " + old, "mount -o " + shellWord(source) + " " + shellWord(fs.device()) + " " + old,
 		"rsync -aHAXS --numeric-ids --exclude=/lost+found " + old + "/ " + shellWord(dir+"/"), "umount " + old}
 	c.tell(fs.element, convert.Otherwise, v.String()+", which replicates files and is mounted with nosuid and nodev. Copy the data once, as the steps below show")
 	c.tell(fs.params["directory"], convert.Carried, "path of "+v.String())
@@ -243,8 +248,14 @@ func (c *converter) volumeGroup(s *service, r *resource) {
 		return
 	}
 	v := c.images(s, r, r.replica)
-	v.copying = append(v.copying, "for d in "+shellWord("/dev/"+r.params.value("volgrpname", "vgname"))+"/*; do "+copyDevice("$d", v.dir+"/${d##*/}.img")+"; done")
-	c.tellAll(r.element, convert.Otherwise, "the import assumes that the volume group is on DRBD. Each logical volume becomes a file NAME.img in "+v.String())
+	var mounted string
+	for _, fs := range ofKind(s.members, kindFilesystem) {
+		if r.contains(fs.device()) {
+			mounted += "[ $d -ef " + shellWord(fs.device()) + " ] || "
+		}
+	}
+	v.copying = append(v.copying, "for d in "+shellWord("/dev/"+r.params.value("volgrpname", "vgname"))+"/*; do "+mounted+copyDevice("$d", v.dir+"/${d##*/}.img")+"; done")
+	c.tellAll(r.element, convert.Otherwise, "the import assumes that the volume group is on DRBD. Each logical volume without a Filesystem resource becomes a file NAME.img in "+v.String())
 }
 
 // disk converts a file system on a shared disk. It returns false if the Filesystem agent has to mount it.
