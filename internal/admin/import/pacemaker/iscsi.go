@@ -162,7 +162,7 @@ func (c *converter) lun(s *service, r, target *resource, tid int, word func(name
 	call := func(op, rest string) string {
 		return fmt.Sprintf("--mode logicalunit --op %s --tid %d --lun %d %s", op, tid, number, rest)
 	}
-	how := "a LUN of tgtd in the file " + file + ", with the same SCSI ID and serial number"
+	how := "tgtd serves the data of " + r.device() + " from the replicated file " + file + ", with the same SCSI ID and serial number"
 	if cmp.Or(r.params.value("implementation"), target.params.value("implementation")) != "tgt" {
 		how += ". If the target was not tgt, initiators see a new vendor and WWID once, so update multipath and /dev/disk/by-id paths"
 	}
