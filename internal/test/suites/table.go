@@ -160,6 +160,9 @@ var table = []entry{
 	// Other programs, and the guides
 	{suite, "examples", "1 h", "Each example spec with Debian's package of its program", debian, []step{
 		{env: debs + "HANODE_EXAMPLES=${EXAMPLES:-all}", packages: lab, run: "TestEveryExampleServes", timeout: "1h"}}},
+	{suite, "vm-example", "7 min", "The example vm under faults, with a writer inside the virtual machine",
+		debian + ", qemu-system-x86, qemu-utils, socat, curl, syslinux, syslinux-common, mtools, fdisk, e2fsprogs", []step{
+			{env: debs + "HANODE_VM_EXAMPLE=1", packages: lab, run: "TestTheVMExample", timeout: "40m"}}},
 	{suite, "agents", "10 min", "Debian's OCF agents; AGENTS takes their names, metadata, checks and faulty",
 		debian + ", loop devices, resource-agents, apache2, mariadb-server, postgresql-15, rpcbind, monitoring-plugins-basic",
 		[]step{
