@@ -35,8 +35,9 @@ ip -o addr show up 2>/dev/null | awk '$3 ~ /^inet/ { print $4 }' | while read -r
 port=$(printf %04X "$1"); shift
 awk -v p=":$port$" '$2 ~ p && $4 == "0A" { print "tcp"; exit }' /proc/net/tcp /proc/net/tcp6 2>/dev/null | while read -r a; do say taken $a; done
 awk -v p=":$port$" '$2 ~ p { print "udp"; exit }' /proc/net/udp /proc/net/udp6 2>/dev/null | while read -r a; do say taken $a; done
+# Below sshd, bash would read ~/.bashrc, which may print something or take long.
 while [ $# -gt 1 ]; do
-  { timeout 3 bash -c ': < /dev/tcp/$0/$1' "$1" "$2" 2>/dev/null && say reached "$1 $2"; } &
+  { timeout 3 bash --norc -c ': < /dev/tcp/$0/$1' "$1" "$2" >/dev/null 2>&1 && say reached "$1 $2"; } &
   shift 2
 done
 wait
