@@ -2,6 +2,7 @@ package member
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"time"
@@ -18,6 +19,9 @@ import (
 func Notify(ctx context.Context, socket string, members ...*Member) error {
 	return NotifyOf(ctx, socket, func() []*Member { return members })
 }
+
+// ErrRestartsInPlace is the cause that ends Notify if the process continues with an exec. After "stopping", systemd would kill it at TimeoutStopSec.
+var ErrRestartsInPlace = errors.New("the daemon restarts in place")
 
 const (
 	notifyEvery = time.Second           // how often the status is compared with the one that was last sent
@@ -58,7 +62,9 @@ func NotifyOf(ctx context.Context, socket string, members func() []*Member) erro
 		}
 		select {
 		case <-ctx.Done():
-			say(daemon.SdNotifyStopping + "\nSTATUS=Handing over and shutting down")
+			if !errors.Is(context.Cause(ctx), ErrRestartsInPlace) {
+				say(daemon.SdNotifyStopping + "\nSTATUS=Handing over and shutting down")
+			}
 			return nil
 		case <-t.C:
 			t.Next()

@@ -277,7 +277,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.m.Mesh().HandOver(n.takeStream)
 	if !n.simulated() {
 		g.Go(func() error { return launch.KeepNursery(gctx, n.log) })
-		g.Go(func() error { return member.Notify(ctx, n.cfg.Socket, n.m) })
+		g.Go(func() error { return n.notifySystemd(ctx, gctx) })
 		for _, part := range []func(context.Context) error{n.conns.Run, n.watchEscapes, n.watchOldCode, n.watchDeadMounts, n.hurry} {
 			g.Go(func() error { return part(gctx) })
 		}
@@ -318,6 +318,19 @@ func (n *Node) Run(ctx context.Context) error {
 		err = nil
 	}
 	return err
+}
+
+// notifySystemd reports to systemd until a shutdown begins, or until the daemon's parts end after a fatal error.
+func (n *Node) notifySystemd(shutdown, parts context.Context) error {
+	ctx, end := context.WithCancelCause(parts)
+	defer end(nil)
+	defer context.AfterFunc(shutdown, func() {
+		if n.WantsRestart() {
+			end(member.ErrRestartsInPlace)
+		}
+		end(nil)
+	})()
+	return member.Notify(ctx, n.cfg.Socket, n.m)
 }
 
 // startsWithin is how long a start is believed to take. A member that has not been admitted by then waits for others, and has no more to compute.
