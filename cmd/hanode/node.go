@@ -62,7 +62,7 @@ again to resume. It leaves no temporary files on the machine.`,
 	fl.StringArrayVar(&o.links, "link", nil, "additional address for a redundant network path (repeatable; default: one in each of this node's networks)")
 	fl.StringArrayVar(&o.reachedAt, "reached-at", nil, witness.ReachedAtHelp)
 	fl.StringVar(&o.site, "site", "", "location label; members with the same label are assumed to fail together")
-	fl.StringVar(&o.pkg, "package", "", "install this deb or rpm package (default: this node's binary)")
+	fl.StringVar(&o.pkg, "package", "", "install this deb or rpm package (default: a copy of this node's deb package, or else its binary)")
 	fl.BoolVar(&o.replace, "replace", false, "replace the lost member that has the same name")
 	fl.BoolVar(&o.plan, "plan", false, "show the plan without making changes")
 	fl.Bool("yes", false, "accepted for use in scripts; this command never prompts")
@@ -81,10 +81,12 @@ type newcomer struct {
 	at       membership.Location // place.Addrs, with their public addresses
 	facts    *ssh.Facts
 	warnings []string
+	scratch  *tempDirs
 }
 
 func runNodeAdd(ctx context.Context, e *env, o nodeAddOptions) error {
-	n := newcomer{nodeAddOptions: o, machine: ssh.Machine{To: o.ssh}}
+	n := newcomer{nodeAddOptions: o, machine: ssh.Machine{To: o.ssh}, scratch: new(tempDirs)}
+	defer n.scratch.remove()
 	if err := errors.Join(pki.CheckName(o.name), n.machine.Check()); err != nil {
 		return api.Errorf(api.CodeUsage, "%v", err)
 	}
@@ -174,12 +176,19 @@ func (n *newcomer) look(ctx context.Context, e *env, st *api.Status) error {
 		return api.Errorf(api.CodeFailed, "%v", err)
 	}
 	n.place = ssh.Place{Name: n.name, Role: role, ClusterID: st.Cluster.ID, Arch: n.cargo.Arch, Size: n.cargo.Size, Version: n.cargo.Version}
-	if n.cargo.Kind != "program" {
-		n.place.Package = n.cargo.Kind
-	}
 	known := st.Member(n.name)
 	if err := n.lookThere(ctx, st, own[0].Port()); err != nil {
 		return n.refused(ssh.Explain(err))
+	}
+	if have := n.facts.Programs[ssh.Unit(role)]; n.pkg == "" && have.Owner == "" && !have.Running {
+		if packed, err := repack(ctx, n.cargo, role, n.facts, n.scratch); err != nil {
+			n.warnings = append(n.warnings, fmt.Sprintf("%s gets only the program, which its package manager will not upgrade or remove, because %v. To install a package, use --package FILE", n.name, err))
+		} else {
+			n.cargo = packed
+		}
+	}
+	if n.cargo.Kind != "program" {
+		n.place.Package = n.cargo.Kind
 	}
 	if n.advertise != "" {
 		if n.place.Addrs, err = membership.Addresses(n.advertise, n.links); err != nil {
@@ -252,7 +261,7 @@ func (n *newcomer) planned() *api.Plan {
 	p := &api.Plan{Order: "add " + n.name + " (" + n.place.Role + ") at " + n.at.String(), Risk: api.NoReplicaAffected, Warnings: n.warnings}
 	add := func(text string) { p.Steps = append(p.Steps, api.Step{Text: text, Who: api.List[string]{n.ssh}}) }
 	if n.facts.Brings(n.place) {
-		add(fmt.Sprintf("upload %s %s (%s)", ssh.Unit(n.place.Role), n.cargo.Version, human.Bytes(n.cargo.Size)))
+		add(fmt.Sprintf("upload %s (%s)", n.upload(), human.Bytes(n.cargo.Size)))
 	}
 	if n.facts.Joined(n.place) == nil {
 		add("test the ports in both directions and join the cluster")
@@ -263,6 +272,15 @@ func (n *newcomer) planned() *api.Plan {
 		p.Steps[i].N, p.Steps[i].Of = i+1, len(p.Steps)
 	}
 	return p
+}
+
+// upload names what the machine receives.
+func (n *newcomer) upload() string {
+	name := ssh.Unit(n.place.Role) + " " + n.cargo.Version
+	if n.place.Package != "" {
+		name += " as a package"
+	}
+	return name
 }
 
 // replacementRisk is what the removal of the old member of that name would lose.
@@ -298,7 +316,7 @@ func (n *newcomer) join(ctx context.Context, b api.Backend, step, warn func(stri
 	cargo := ssh.Cargo{}
 	if n.facts.Brings(n.place) {
 		cargo = n.cargo.Cargo
-		step(fmt.Sprintf("uploading %s %s", j.Unit, n.cargo.Version))
+		step("uploading " + n.upload())
 	}
 	took, err := n.machine.Join(ctx, cargo, j, step)
 	switch {

@@ -72,6 +72,7 @@ type rollout struct {
 	version string
 	began   time.Time
 	steps   []*upgrading // in their order
+	scratch *tempDirs
 }
 
 // upgrading is one member that gets the version.
@@ -88,7 +89,8 @@ func runUpgrade(ctx context.Context, e *env, o upgradeOptions) error {
 	defer cancel()
 	b, hangUp := e.daemon()
 	defer hangUp()
-	r := rollout{upgradeOptions: o, e: e, b: b, began: time.Now()}
+	r := rollout{upgradeOptions: o, e: e, b: b, began: time.Now(), scratch: new(tempDirs)}
+	defer r.scratch.remove()
 	st, err := calm(ctx, b, r.skipVerify)
 	if err != nil {
 		return err
@@ -224,6 +226,11 @@ func (r *rollout) lookAt(ctx context.Context, st *api.Status, m *upgrading) []ss
 	}
 	if m.cargo, err = r.newVersion(ctx, role); err != nil {
 		return []ssh.Trouble{{Text: err.Error()}}
+	}
+	if r.pkg == "" && r.binary == "" && program.Owner != "" && program.Version != r.version {
+		if packed, err := repack(ctx, m.cargo, role, m.facts, r.scratch); err == nil { // otherwise Fits asks for --package
+			m.cargo = packed
+		}
 	}
 	m.place = ssh.Place{Name: m.name, Role: m.role, ClusterID: st.Cluster.ID, Arch: m.cargo.Arch, Size: m.cargo.Size, Version: r.version, Upgrade: true}
 	if m.cargo.Kind != "program" {

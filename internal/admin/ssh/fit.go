@@ -41,10 +41,10 @@ func (f *Facts) Joined(p Place) *Membership {
 	return nil
 }
 
-// Brings says whether the program has to be brought: it is not there, or another one is, which no package keeps and nobody runs.
+// Brings says whether the program has to be brought: it is missing, has another version, or is to be replaced by a package. One that runs stays.
 func (f *Facts) Brings(p Place) bool {
 	have := f.Programs[Unit(p.Role)]
-	return have.Version != p.Version && !have.Running
+	return !have.Running && (have.Version != p.Version || p.Package != "" && have.Owner == "")
 }
 
 // What a member's state needs at once: the log, its reserve for a full disk, and room to work.
