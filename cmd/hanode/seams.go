@@ -33,6 +33,8 @@ type seams struct {
 	probe func(context.Context) []api.Feature
 	// wipe waits until the daemon of this data directory has ended, and empties it.
 	wipe func(ctx context.Context, dataDir string) error
+	// planWipe decides whether a node may be wiped while its daemon is stopped.
+	planWipe func(dataDir string, r api.LeaveRequest) (*api.Plan, error)
 
 	// checkSpec finds what is wrong with a spec without asking any member; formatSpec writes it as it should look.
 	checkSpec  func(file string, text []byte) []api.Diagnostic
@@ -66,7 +68,7 @@ type seams struct {
 
 func wire() seams {
 	return seams{
-		initNode: node.Init, joinNode: node.Join, runNode: node.Run, restoreNode: node.Restore, wipe: node.Wipe, checkSpec: specs.CheckText, formatSpec: formatSpec, specSchema: spec.Schema, specHelp: spec.Help, specFromUnit: preflight.ConvertUnit, demo: runDemo, trySpec: runTrial, rehearse: sandbox.Rehearse,
+		initNode: node.Init, joinNode: node.Join, runNode: node.Run, restoreNode: node.Restore, wipe: node.Wipe, planWipe: node.PlanWipe, checkSpec: specs.CheckText, formatSpec: formatSpec, specSchema: spec.Schema, specHelp: spec.Help, specFromUnit: preflight.ConvertUnit, demo: runDemo, trySpec: runTrial, rehearse: sandbox.Rehearse,
 		probe:        platform.Probe,
 		execChild:    func(args []string) int { return status(supervise.ExecChild(args)) },
 		guard:        func([]string) int { return status(guard.Main()) },

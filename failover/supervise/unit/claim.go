@@ -74,6 +74,37 @@ func Tell(ctx context.Context, slice string, claims []Claim) error {
 	return errors.Join(append(errs, reloadIfOwed(ctx))...)
 }
 
+// releaseTime bounds the wait of Release for the guard, which kills the units when their leases expire.
+const releaseTime = 30 * time.Second
+
+// Release removes everything that Tell has written for a node's slice. It first waits until no process is left there: without its
+// drop-in, systemd would restart a unit that the guard kills.
+func Release(ctx context.Context, slice string) error {
+	if Usable() != nil {
+		return nil
+	}
+	if g, err := openSlice(slice); err == nil {
+		waiting, cancel := context.WithTimeout(ctx, releaseTime)
+		defer cancel()
+		if err := g.WaitEmpty(waiting); err != nil {
+			return fmt.Errorf("units are still running in %s; stop them with systemctl stop: %w", slice, err)
+		}
+	}
+	files, err := filepath.Glob(filepath.Join(runtimeUnits, "hanode-*.slice"))
+	errs, others := []error{err}, false
+	for _, path := range files {
+		if name := filepath.Base(path); name == slice || strings.HasPrefix(name, strings.TrimSuffix(slice, ".slice")+"-") {
+			errs = append(errs, oweReload(), os.Remove(path))
+		} else {
+			others = true
+		}
+	}
+	if len(files) > 0 && !others {
+		_ = os.Remove(filepath.Join(runtimeUnits, "hanode.slice")) // it only describes the slice
+	}
+	return errors.Join(append(errs, Tell(ctx, slice, nil))...)
+}
+
 // Take makes a unit ours of which systemd was told: it runs in our slice, only when we say so, and nobody but us starts it again. It can be taken again.
 // A unit whose drop-in is not in force is taken too: Fault reports that, and Start refuses it.
 func Take(ctx context.Context, c Claim, limits Limits) (*Unit, error) {

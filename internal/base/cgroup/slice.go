@@ -16,6 +16,9 @@ func (g *Group) SliceName(below ...string) string {
 	return sliceName(strings.Join(append([]string{g.mark}, below...), "/"))
 }
 
+// NodeSlice is the slice that contains the slices of all services of a node.
+func NodeSlice(node string) string { return sliceName("hanode-" + node) }
+
 func sliceName(mark string) string {
 	parts := strings.Split(strings.TrimPrefix(mark, "hanode-"), "/")
 	for i, p := range parts {

@@ -52,7 +52,8 @@ func Removal(c *snapshot.Snapshot, what, name string, drainsFirst bool) error {
 	case !drainsFirst && st.WhyNotRemovable(m) != "":
 		return api.RefusalUntilFenced(refused, st.WhyNotRemovable(m), name)
 	case alive == rest && !st.Group.Majority(alive):
-		return api.Refusal(refused, "the other voters have no quorum without "+name, "add another node or a witness first with hanode node add")
+		return api.Refusal(refused, "the other voters have no quorum without "+name,
+			"add another node or a witness first with hanode node add. To dissolve the cluster instead, follow docs/guides/uninstall.md")
 	case !st.Group.Majority(alive) || alive.Len() < rest.Majority():
 		return api.Refusal(refused, "the remaining reachable voters would have no quorum", "start the unreachable members first; see hanode status")
 	}

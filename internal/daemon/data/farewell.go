@@ -3,8 +3,11 @@ package data
 import (
 	"errors"
 	"log/slog"
+	"maps"
+	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -34,6 +37,32 @@ func Farewell(stateDir string, log *slog.Logger) {
 			}
 		}
 	}
+}
+
+// Leftover is a directory with data that outlasts a member's state directory.
+type Leftover struct {
+	Service string
+	Volume  string // "" for an archive
+	Dir     string
+}
+
+// Leftovers lists the backing directories that have not been released, and the archives.
+func Leftovers(stateDir string) (out []Leftover) {
+	files, _ := filepath.Glob(filepath.Join(notes(stateDir), "*.json"))
+	for _, f := range files {
+		k, _ := disks.Read(f)
+		for _, volume := range slices.Sorted(maps.Keys(k.Had)) { // a missing directory may be on a disk that is not mounted
+			out = append(out, Leftover{Service: strings.TrimSuffix(filepath.Base(f), ".json"), Volume: volume, Dir: k.Had[volume].Backing})
+		}
+	}
+	files, _ = filepath.Glob(filepath.Join(rewindRoot(stateDir), "*", "dir"))
+	for _, f := range files {
+		dir, _ := os.ReadFile(f)
+		if _, err := os.Stat(string(dir)); err == nil {
+			out = append(out, Leftover{Service: filepath.Base(filepath.Dir(f)), Dir: string(dir)})
+		}
+	}
+	return out
 }
 
 // isDisconnected reports whether the server of the FUSE mount at path has exited. Unlike stat, statfs is never answered from the

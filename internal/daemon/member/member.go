@@ -346,6 +346,9 @@ func (m *Member) Run(ctx context.Context) error {
 	err := g.Wait()
 	stopLoop()
 	<-loopDone
+	if m.leaving {
+		_ = m.expelled() // also if it is stopped before removedStays has passed
+	}
 	m.relay.Close()
 	m.mesh.Receive(nil)
 	m.mesh.Close()

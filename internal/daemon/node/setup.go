@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"os"
-	"path/filepath"
 	"syscall"
 	"time"
 
@@ -75,6 +73,9 @@ func Run(ctx context.Context, o api.RunOptions) error {
 	}
 	if errors.Is(err, member.ErrRemoved) {
 		data.Farewell(o.DataDir, o.Log)
+		if err := releaseUnits(ctx, o.DataDir); err != nil && o.Log != nil {
+			o.Log.Warn("the managed units cannot be started on this machine yet", "do", "hanode leave --wipe", "err", err)
+		}
 	}
 	switch {
 	case errors.Is(err, member.ErrRemoved), errors.Is(err, member.ErrSetBack):
@@ -85,27 +86,6 @@ func Run(ctx context.Context, o api.RunOptions) error {
 		return nil
 	}
 	return startAgain()
-}
-
-// Wipe waits until the daemon of a data directory has ended, and empties it.
-func Wipe(ctx context.Context, dataDir string) error {
-	for {
-		d, err := member.OpenDir(dataDir)
-		if err == nil {
-			d.Close()
-			data.Farewell(dataDir, nil)
-			break
-		}
-		if _, e := os.Stat(filepath.Join(dataDir, "identity.json")); errors.Is(e, os.ErrNotExist) {
-			return fmt.Errorf("%s is not a state directory; nothing was removed", dataDir)
-		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
-			return fmt.Errorf("the daemon that uses %s has not exited: %w", dataDir, err)
-		}
-	}
-	return os.RemoveAll(dataDir)
 }
 
 // saveStatus leaves the last known state for the time when this daemon does not run, and looks whether the members are there.
