@@ -2,7 +2,7 @@
 #
 # [each node] Install the package and admit the standbys. Replace "secret" with the same password on each node:
 #     apt install -y postgresql
-#     systemctl disable --now postgresql
+#     systemctl disable --now postgresql postgresql@15-main
 #     echo 'host postgres,replication hanode_replication samenet scram-sha-256' >> /etc/postgresql/15/main/pg_hba.conf
 #     (umask 077; echo 'secret' > /etc/postgresql/replication.password)
 # [other nodes] Remove the local data, which will be cloned from the first node:

@@ -2,7 +2,7 @@
 #
 # [each node] Install the package and disable its systemd unit:
 #     apt install -y postgresql
-#     systemctl disable --now postgresql
+#     systemctl disable --now postgresql postgresql@15-main
 # [other nodes] Remove the local data, which will be replicated from the first node:
 #     rm -r /var/lib/postgresql/15/main
 # [first node] Move the existing data into a volume:

@@ -87,14 +87,7 @@ func TestLifeOfAPackagedCluster(t *testing.T) {
 	readme := section(t, "README.md", "Replicating data")
 	db := regexp.MustCompile("(?s)```hcl\n(.*?)```").FindStringSubmatch(readme)[1]
 	a.Write("/root/db.hcl", strings.Replace(db, "  process ", "  rewind {}\n\n  process ", 1), 0o644)
-	for _, line := range commands(readme) {
-		s.follow(line)
-		if strings.Contains(line, "systemctl disable") { // systemctl does not wait for the server, which is a unit of its own
-			for _, m := range []*Machine{b, a} {
-				m.Sh("systemctl stop postgresql@15-main")
-			}
-		}
-	}
+	s.follow(commands(readme)...)
 	for _, m := range []*Machine{a, b} {
 		m.Sh("echo 'host all all 10.0.0.0/24 trust' >> /etc/postgresql/15/main/pg_hba.conf")
 	}
