@@ -1,6 +1,7 @@
 package upkeep
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -86,7 +87,7 @@ func (b *Handlers) Recover(ctx context.Context, r api.RecoverRequest, _ api.Prog
 	}
 	plan := &api.Plan{Order: "recover: fork the cluster to " + r.Keep, VerifiedOff: others, OutageMs: api.Ms(-time.Millisecond),
 		Risk: api.Risk{Unknown: true, AgeMs: api.Ms(age), Text: fmt.Sprintf("this member's latest state is %s old. Services: %s. Anything that the other members wrote since then is saved as divergent writes, or stays in the data directory of a replicated database. If one of them is still running, this causes split brain",
-			human.Duration(age.Round(time.Second)), strings.Join(services, ", "))},
+			human.Duration(age.Round(time.Second)), cmp.Or(strings.Join(services, ", "), "none"))},
 		Steps: []api.Step{{N: 1, Of: 3, Text: "stop this daemon and its services"}, {N: 2, Of: 3, Text: "create a new cluster with only " + r.Keep + " and raise all epochs by 2^32"},
 			{N: 3, Of: 3, Text: "start as its only member; " + strings.Join(others, ", ") + " must join again"}}}
 	var risk api.Risk
