@@ -58,8 +58,8 @@ var servedExamples = []served{
 
 func TestEveryExampleIsServedByATest(t *testing.T) {
 	for _, e := range examples.All() {
-		if e.Name == "podman" || e.Name == "vm" { // vm: see example_vm_test.go
-			continue // it needs systemd: see TestAPodmanContainerIsAFencedProcess in internal/test/machine
+		if slices.Contains([]string{"podman", "iscsi", "compose", "vm"}, e.Name) {
+			continue // see TestTheVMExample, and TestAPodmanContainerIsAFencedProcess, TestExampleISCSI and TestExampleCompose in internal/test/machine
 		}
 		if !slices.ContainsFunc(servedExamples, func(s served) bool { return s.name == e.Name }) {
 			t.Errorf("nobody serves the example %s", e.Name)

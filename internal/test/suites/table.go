@@ -163,6 +163,8 @@ var table = []entry{
 	{suite, "vm-example", "7 min", "The example vm under faults, with a writer inside the virtual machine",
 		debian + ", qemu-system-x86, qemu-utils, socat, curl, syslinux, syslinux-common, mtools, fdisk, e2fsprogs", []step{
 			{env: debs + "HANODE_VM_EXAMPLE=1", packages: lab, run: "TestTheVMExample", timeout: "40m"}}},
+	{suite, "iscsi", "3 min", "The example iscsi with a real initiator, under faults, a rewind and a drill", containers, []step{
+		{env: "HANODE_MACHINES=1 HANODE_MACHINE_EXAMPLES=1", packages: machine, run: "^TestExampleISCSI$", timeout: "30m"}}},
 	{suite, "agents", "10 min", "Debian's OCF agents; AGENTS takes their names, metadata, checks and faulty",
 		debian + ", loop devices, resource-agents, apache2, mariadb-server, postgresql-15, rpcbind, monitoring-plugins-basic",
 		[]step{
@@ -207,7 +209,7 @@ var table = []entry{
 		{env: "HANODE_PACKAGES=1", packages: "./internal/admin/cli", run: "TestPackagesOfBothArchitectures", timeout: "1h"}}},
 	{suite, "machines", "1 h", "Units, installation and upgrades in containers with systemd", containers, []step{
 		buildRelease(release),
-		{env: "HANODE_MACHINES=1", packages: machine, skip: "^Test(Ansible|SixPrograms|Twin)", timeout: "1h"},
+		{env: "HANODE_MACHINES=1", packages: machine, skip: "^Test(Ansible|SixPrograms|Twin|Example)", timeout: "1h"},
 		{env: "HANODE_MACHINES=1 HANODE_SUITE=trixie", packages: machine, run: "Systemd", timeout: "1h"},
 		{env: "HANODE_MACHINES=1 HANODE_RELEASED=$PWD/bin/" + release, packages: lab,
 			run: "TestTheFirstHour|TestAReleasedClusterIsUpgraded", timeout: "1h"}}},
