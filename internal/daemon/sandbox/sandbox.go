@@ -286,10 +286,20 @@ func (b *instance) stop() {
 // identityMap maps every ID that exists in this user namespace to itself.
 func identityMap(file string) (out []syscall.SysProcIDMap) {
 	text, _ := os.ReadFile(file) // without it, the kernel has no user namespaces, which the start reports
+	add := func(first, count uint64) {
+		if first < math.MaxInt {
+			out = append(out, syscall.SysProcIDMap{ContainerID: int(first), HostID: int(first), Size: int(min(count, math.MaxInt))})
+		}
+	}
 	for line := range strings.Lines(string(text)) {
 		var first, outside, count uint64
 		if _, err := fmt.Sscan(line, &first, &outside, &count); err == nil {
-			out = append(out, syscall.SysProcIDMap{ContainerID: int(first), HostID: int(first), Size: int(min(count, math.MaxInt))})
+			if count == math.MaxUint32 {
+				// Docker and runc take a single range of all IDs for the initial user namespace, and then attempt what is forbidden here.
+				add(0, count-1)
+				first, count = count-1, 1
+			}
+			add(first, count)
 		}
 	}
 	return out
