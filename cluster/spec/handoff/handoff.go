@@ -70,7 +70,7 @@ type Scripts func(name string, sourced bool) (text, file string, err error)
 // Find returns the findings for a command, each once.
 func Find(c Command, read Scripts) []Finding {
 	s := &search{hook: c.Hook, read: read}
-	f := &frame{search: s, vars: map[string]value{}, root: !c.Unprivileged, byInit: c.ByInit}
+	f := &frame{search: s, vars: map[string]value{}, root: !c.Unprivileged, byInit: c.ByInit, dockerHost: c.Env[dockerHostVar]}
 	for name, text := range c.Env {
 		f.vars[name] = value{text: text}
 	}
@@ -84,6 +84,8 @@ type search struct {
 	read   Scripts
 	found  []Finding
 	counts [Unread + 1]int
+
+	private privateDaemons
 
 	scripts, depth, steps int
 }
@@ -99,7 +101,8 @@ func (f *frame) report(x Finding) {
 // child is the frame of a program that f starts.
 func (f *frame) child() *frame {
 	f.steps += len(f.vars)
-	return &frame{search: f.search, vars: maps.Clone(f.vars), root: f.root, byInit: f.byInit, stdin: f.stdin, file: f.file, line: f.line}
+	return &frame{search: f.search, vars: maps.Clone(f.vars), root: f.root, byInit: f.byInit, stdin: f.stdin, file: f.file, line: f.line,
+		dockerHost: f.dockerHost, ownCgroupRoot: f.ownCgroupRoot}
 }
 
 // run examines one command.
@@ -114,6 +117,7 @@ func (f *frame) run(argv []string) {
 		f.runFile(argv[0], args, false)
 		return
 	}
+	f.noteDaemon(name, args)
 	if x, ok := f.classify(name, args); ok {
 		f.report(x)
 	}

@@ -10,6 +10,7 @@ const (
 	useUnit    = `let hanode run the unit: process "NAME" { systemd = "UNIT.service" }`
 	useDirect  = "start the program directly, in the foreground"
 	usePodman  = "run the container with podman and --cgroups=disabled (see: hanode spec example podman)"
+	useCompose = "give the service a private Docker daemon (see: hanode spec example compose), or " + usePodman
 	useQemu    = "run qemu-system or systemd-nspawn --keep-unit as the process, in the foreground"
 	useUserKey = `set user = "NAME" and start the program directly`
 )
@@ -32,8 +33,8 @@ var (
 		"systemctl": {"systemd", useUnit, []string{"start", "restart", "reload-or-restart", "isolate"},
 			[]string{"-H", "--host", "-M", "--machine", "-t", "--type", "-p", "--property", "-s", "--signal", "--job-mode", "--root"}},
 		"deb-systemd-invoke": {"systemd", useUnit, startVerbs, nil},
-		"docker":             {"the Docker daemon", usePodman, containerVerbs, containerOptions},
-		"docker-compose":     {"the Docker daemon", usePodman, containerVerbs, composeOptions},
+		"docker":             {"the Docker daemon", useCompose, containerVerbs, containerOptions},
+		"docker-compose":     {"the Docker daemon", useCompose, containerVerbs, composeOptions},
 		"nerdctl":            {"containerd", usePodman, containerVerbs, containerOptions},
 		"ctr":                {"containerd", usePodman, containerVerbs, containerOptions},
 		"podman-remote":      {"the podman service", usePodman, containerVerbs, containerOptions},
@@ -71,7 +72,12 @@ func (f *frame) classify(name string, args []string) (Finding, bool) {
 		switch {
 		case s.verbs == nil:
 			return daemon(name, s.to, s.remedy)
-		case slices.Contains(s.verbs, verb), verb == "exec" && s.remedy == usePodman && !f.hook:
+		case slices.Contains(s.verbs, verb), verb == "exec" && strings.HasSuffix(s.remedy, usePodman) && !f.hook:
+			if private, keepsCgroup := f.usesPrivateDockerd(name, args); keepsCgroup {
+				return Finding{}, false
+			} else if private {
+				return leaves(name+" "+verb, "start dockerd as in: hanode spec example compose")
+			}
 			return daemon(name+" "+verb, s.to, s.remedy)
 		case name == "systemctl" && verb == "enable" && slices.Contains(args, "--now"):
 			return daemon("systemctl enable --now", s.to, s.remedy)

@@ -30,6 +30,9 @@ type frame struct {
 	byInit    bool
 	stdin     string // the standard input of the current command, as far as it is known
 
+	dockerHost    string // DOCKER_HOST from the spec, until something may have removed or replaced it
+	ownCgroupRoot bool   // it runs in a new cgroup namespace
+
 	file    string // where the current command is
 	line    int
 	counted bool // the lines of the text being evaluated are lines of file
@@ -204,6 +207,10 @@ func (f *frame) call(c *syntax.CallExpr) {
 	case "read", "getopts":
 		for _, name := range argv[1:] {
 			f.set(name, unknown)
+		}
+	case "unset":
+		if slices.Contains(argv, dockerHostVar) {
+			f.dockerHost = ""
 		}
 	case "eval":
 		f.evaluate(clip(strings.Join(argv[1:], " ")), false)

@@ -55,6 +55,8 @@ func (f *frame) unwrap(name string, args []string) bool {
 		if opts.has("-v", "-V") {
 			return true
 		}
+	case "unshare":
+		c.ownCgroupRoot = c.ownCgroupRoot || opts.has("-C", "--cgroup")
 	case "flock":
 		if len(rest) > 0 && rest[0] == "-c" {
 			rest = append([]string{"sh"}, rest...)
@@ -79,6 +81,9 @@ func (f *frame) unwrap(name string, args []string) bool {
 			rest = append([]string{"sh"}, rest...)
 		}
 		c.root = user == "root"
+	}
+	if name == "env" && len(args) > len(rest) || slices.Contains([]string{"sudo", "doas", "su", "runuser"}, name) {
+		c.dockerHost = "" // these can reset the environment
 	}
 	for (name == "env" || name == "sudo") && len(rest) > 0 && strings.Contains(rest[0], "=") {
 		key, text, _ := strings.Cut(rest[0], "=")
