@@ -165,6 +165,8 @@ var table = []entry{
 			{env: debs + "HANODE_VM_EXAMPLE=1", packages: lab, run: "TestTheVMExample", timeout: "40m"}}},
 	{suite, "iscsi", "3 min", "The example iscsi with a real initiator, under faults, a rewind and a drill", containers, []step{
 		{env: "HANODE_MACHINES=1 HANODE_MACHINE_EXAMPLES=1", packages: machine, run: "^TestExampleISCSI$", timeout: "30m"}}},
+	{suite, "compose", "5 min", "The example compose with Debian's Docker, under faults, a rewind and a drill", containers, []step{
+		{env: "HANODE_MACHINES=1 HANODE_MACHINE_EXAMPLES=1", packages: machine, run: "^TestExampleCompose$", timeout: "30m"}}},
 	{suite, "agents", "10 min", "Debian's OCF agents; AGENTS takes their names, metadata, checks and faulty",
 		debian + ", loop devices, resource-agents, apache2, mariadb-server, postgresql-15, rpcbind, monitoring-plugins-basic",
 		[]step{
