@@ -16,7 +16,7 @@ apt-get "${apt[@]}" -qq update || true # an old release may have lost its securi
 package=$(apt-cache "${apt[@]}" depends "$4" | awk '/Depends: linux-image/ && !n++ {print $2}')
 apt-get "${apt[@]}" -qq download "${package:?$suite has no package $4}"
 dpkg-deb --fsys-tarfile ./*.deb | tar -x -C files --exclude='*/kernel/sound' \
-	--exclude='*/drivers/'{gpu,media,net/wireless,net/ethernet,scsi,infiniband,staging,iio,usb,comedi,hwmon,input,hid,isdn}
+	--exclude='*/drivers/'{gpu,media,net/wireless,net/ethernet,infiniband,staging,iio,usb,comedi,hwmon,input,hid,isdn}
 [ -d files/lib/modules ] || { mkdir -p files/lib; mv files/usr/lib/modules files/lib; }
 version=$(ls files/lib/modules)
 
