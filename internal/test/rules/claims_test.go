@@ -18,8 +18,8 @@ var reassurance = regexp.MustCompile(`(?i)^"nothing("|, because|[.:] )|at risk: 
 
 // otherMeanings are files in which such words are no claim about a cluster.
 var otherMeanings = []string{
-	"cmd/hanode/spec.go",                         // the empty side of a diff
-	"internal/admin/import/pacemaker/storage.go", // describes a replication mode
+	"cmd/hanode/spec.go",                      // the empty side of a diff
+	"internal/admin/import/pacemaker/drbd.go", // describes a replication mode
 }
 
 // Other code may compare with a claim or pass it on, but only failover/claim may produce one.

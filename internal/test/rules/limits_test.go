@@ -17,7 +17,7 @@ import (
 var rooms = map[string]string{"incident": "internal/api/incident", "cluster": "cluster", "spec": "cluster/spec", "member": "internal/daemon/member", "store": "replication/memory/store", "api": "internal/api",
 	"state": "cluster/state", "raft": "cluster/raft", "notify": "failover/notify", "agent": "failover/agent", "ocf": "failover/supervise/ocf", "supervise": "failover/supervise", "logpipe": "internal/base/logpipe",
 	"server": "replication/server", "launch": "failover/supervise/launch", "keepalived": "internal/admin/import/keepalived", "convert": "internal/admin/import/convert",
-	"output": "internal/daemon/output", "crm": "internal/admin/import/crm", "cib": "internal/admin/import/cib", "drbd": "internal/admin/import/drbd", "pacemaker": "internal/admin/import/pacemaker",
+	"output": "internal/daemon/output", "cib": "internal/admin/import/cib", "drbd": "internal/admin/import/drbd", "pacemaker": "internal/admin/import/pacemaker",
 	"arbiter": "internal/daemon/arbiter", "operate": "internal/daemon/operate", "web": "internal/admin/web", "sandbox": "internal/daemon/sandbox"}
 
 func TestThePageOfLimitsSaysWhatTheCodeDoes(t *testing.T) {

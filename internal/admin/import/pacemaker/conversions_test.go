@@ -224,12 +224,7 @@ func TestLargeInputsEndQuickly(t *testing.T) {
 	} {
 		in, began := parse(t, document("", c.resources, "", ""), ""), time.Now()
 		r, err := Import(in)
-		if took := time.Since(began); took > 30*time.Second { // a parse for each rejected service takes minutes
-			t.Errorf("%s took %v", name, took)
-		} else {
-			tier.AtMost(t, name, took, 2*time.Second)
-			t.Log(name, took)
-		}
+		tier.AtMost(t, name, time.Since(began), 2*time.Second)
 		if !errors.Is(err, c.err) || err == nil && strings.Count(r.Spec, comment) != c.comments {
 			t.Errorf("%s: got %v, or another number of comments than %d", name, err, c.comments)
 		}

@@ -104,7 +104,7 @@ func (c *converter) accountVolumes(r *resource) {
 	case n > 1 && !r.usage.whole: // a virtual machine needs two primaries only during a live migration
 		r.refuse("hanode has one active node, and cannot replace DRBD in dual-primary mode")
 	case !r.usage.any():
-		r.refuse("the import cannot link it to a file system, an iSCSI LUN or a virtual machine, so it cannot tell how to store its data")
+		r.refuse("the import cannot link it to a file system, an iSCSI LUN or a virtual machine, so it cannot convert its data")
 	case len(section.Find("stacked-on-top-of")) > 0:
 		r.refuse("it is a stacked DRBD resource. For a second site, write a remote block")
 	}
@@ -163,7 +163,7 @@ func (c *converter) accountReplicas(r *resource, mayRun func(*node) bool) {
 	for _, n := range c.nodes {
 		if (r.replicas[n] || r.replicas == nil && mayRun(n)) && !slices.Contains(s.nodes, n) {
 			c.add(c.at(r.element), convert.Missing, "the replica of "+r.id+" on "+n.name, n.name+" may not run service "+convert.Quote(s.name)+
-				", so it gets no replica. To keep that copy, add "+n.name+" at the end of nodes, where the service can then also run")
+				", so it gets no replica. To keep it, add "+n.name+" at the end of nodes, where the service can then also run")
 		}
 	}
 }

@@ -94,7 +94,7 @@ func TestMeaning(t *testing.T) {
 		{name: "nor is what depends on it", resources: unit("x", meta("is-managed=false")) + unit("y"), constraints: `<rsc_order first="x" then="y"/>`, want: []string{comment + `"y"`}},
 		{name: "a ticket", resources: unit("x"), constraints: `<rsc_ticket rsc="x" ticket="t"/>`, want: []string{comment, "two sites at once"}},
 		{name: "two primaries", resources: replica("master-max=2") + wrap("group", "g", mount("device=/dev/drbd0"), unit("x")), constraints: onDRBD, want: []string{comment, "dual-primary"}},
-		{name: "a raw DRBD device", resources: replica() + wrap("group", "g", unit("x")), constraints: onDRBD, want: []string{comment, "cannot tell how to store"}},
+		{name: "a raw DRBD device", resources: replica() + wrap("group", "g", unit("x")), constraints: onDRBD, want: []string{comment, "cannot convert its data"}},
 		{name: "a read-only mount", resources: replica() + wrap("group", "g", mount("device=/dev/drbd0", "options=ro")), constraints: onDRBD, want: []string{comment}},
 		{name: "protocol A", resources: replica() + wrap("group", "g", mount("device=/dev/drbd0")), constraints: onDRBD, res: "common { protocol C; } resource r0 { net { protocol A; } }",
 			want: []string{"\n mode = \"async\"", "loses acknowledged writes", `'/srv/it'\''s/'`}, not: []string{"is not ordered", "is not colocated"}},
