@@ -254,7 +254,7 @@ func (v *vmLab) useBridge() {
 	for _, host := range []string{nodeA, nodeB, witnessHost, vmClient} {
 		v.must(host, "ip neighbour flush all")
 	}
-	blocks := fencedBlocks(v.T, "virtual-machines.md", "Connect the VM to a bridge", "hcl")
+	blocks := fencedBlocks(v.T, "virtual-machines.md", "Connect the VM to a bridge", "text")
 	text := regexp.MustCompile(`(?m)^ *(vip "|"-netdev").*\n`).ReplaceAllString(v.example.Text, "")
 	text = strings.Replace(text, "start = [\n", "start = [\n"+blocks[0], 1)
 	v.applies(strings.TrimSuffix(text, "}\n") + blocks[1] + "}\n")

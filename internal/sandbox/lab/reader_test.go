@@ -131,6 +131,8 @@ func (o *office) edits(host, script string) {
 func TestEveryBlockOfTheDocumentsIsTried(t *testing.T) {
 	sources, err := filepath.Glob("*_test.go")
 	must(t, err)
+	checklists, err := os.ReadFile("../../test/machine/life_test.go") // it types these sections on machines with systemd and packages
+	must(t, err)
 	var tests strings.Builder
 	for _, f := range sources {
 		b, err := os.ReadFile(f)
@@ -143,6 +145,9 @@ func TestEveryBlockOfTheDocumentsIsTried(t *testing.T) {
 		for i, p := range pagesOf(t, file) {
 			if i <= 1 && strings.HasSuffix(file, "README.md") {
 				continue // it shows what make can do here
+			}
+			if strings.Contains(string(checklists), `Page, "`+p.title+`")`) && !strings.Contains(tests.String(), `"`+p.title+`"`) {
+				continue
 			}
 			steps := p.steps()
 			if other, taken := first[p.title]; !taken {
