@@ -19,7 +19,7 @@ const (
 	privateDocker = "export DOCKER_HOST=unix:///run/app-docker/docker.sock; cd /srv/app; "
 )
 
-// importRedis stands in for docker pull, because tests reach no registry.
+// importRedis replaces docker pull, because tests reach no registry.
 const importRedis = `mkdir -p /root/image/data; cd /root/image
 for p in /usr/bin/redis-server /usr/bin/redis-cli /bin/sh /bin/sleep; do cp -L --parents $p $(ldd $p | grep -o '/[^ ]*') .; done
 tar -c . | docker import -c 'ENV PATH=/usr/bin:/bin' - redis:7`

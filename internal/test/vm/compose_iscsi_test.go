@@ -10,7 +10,7 @@ import (
 	"github.com/hanode/hanode/internal/test/tier"
 )
 
-// importRedisImage stands in for docker pull, because tests reach no registry.
+// importRedisImage replaces docker pull, because tests reach no registry.
 const importRedisImage = `mkdir -p image/data; cd image; cp -L --parents /usr/bin/redis-server $(ldd /usr/bin/redis-server | grep -o '/[^ ]*') .
 	tar -c . | docker import -c 'ENV PATH=/usr/bin' - redis:7`
 
