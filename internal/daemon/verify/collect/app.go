@@ -119,10 +119,22 @@ func (a *app) main(given string, standard ...string) bool {
 func (a *app) require(path string) {
 	a.dependsOn(a.service, path)
 	if real := a.resolve(path); a.volumeOf(real) == nil {
-		if _, err := os.Stat(real); absent(err) && !slices.Contains(a.missing, path) {
+		if _, err := os.Stat(real); absent(err) && a.awaitsClone(path) {
+			a.err = errors.New(a.service.Replication.DataDirectory + " does not contain the database yet")
+		} else if absent(err) && !slices.Contains(a.missing, path) {
 			a.missing = append(a.missing, path)
 		}
 	}
+}
+
+// awaitsClone reports whether a path is in the empty data directory of a replication block, which is filled from the primary.
+func (a *app) awaitsClone(path string) bool {
+	r := a.service.Replication
+	if r == nil || !verify.Within(r.DataDirectory, path) {
+		return false
+	}
+	entries, err := readDir(r.DataDirectory, 1)
+	return absent(err) || err == nil && len(entries) == 0
 }
 
 const maxConfigFiles = 200

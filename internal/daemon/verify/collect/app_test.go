@@ -28,6 +28,18 @@ func wantApps(t *testing.T, exit verify.Exit, rows [][]string) {
 	}
 }
 
+func TestNoFileIsMissingFromADatabaseThatWasNotClonedYet(t *testing.T) {
+	for _, c := range [][]string{
+		{"Missing?does not contain the database yet | Rejected?does not exist yet"},
+		{"Missing?does not contain the database yet | Digest?does not contain", "/pg/"},
+		{"Missing=[@/pg/postgresql.conf @/pg/pg_hba.conf]", "/pg/PG_VERSION=15"},
+	} {
+		n := nodeWith(t, c[1:]...)
+		n.sv.Replication = &cluster.ReplicationSpec{DataDirectory: n.Root + "/pg"}
+		n.want(n.appFacts("postgres -D pg", cluster.ProcessSpec{Dir: n.Root}), c[0])
+	}
+}
+
 func TestTheConfigurationOfPostgreSQLIsRead(t *testing.T) {
 	const start, conf, hba, pid = "postgres -D pg", "/pg/postgresql.conf", "/pg/pg_hba.conf", "/pg/postmaster.pid"
 	wantApps(t, verify.Exit{Output: "postgres (PostgreSQL) 16.1"}, [][]string{

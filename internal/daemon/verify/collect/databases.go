@@ -94,6 +94,9 @@ func (a *app) testPostgres(data string) {
 	case a.replicated != "":
 		a.out.Rejected.Why = a.replicated + " is in a volume, where the configuration test cannot read it on a standby"
 		return
+	case a.awaitsClone(a.out.Config):
+		a.out.Rejected.Why = a.out.Config + " does not exist yet"
+		return
 	case len(a.missing) > 0:
 		a.out.Rejected.Why = a.missing[0] + " does not exist"
 		return
