@@ -61,7 +61,7 @@ func (o *memberOrder) cmd(e *env, short, long string) *cobra.Command {
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			o.req.Name = args[0]
 			return e.carryOut(ctx, order{flags: o.orderFlags, what: o.what + " " + args[0],
-				command: "hanode member " + o.verb + " " + args[0] + o.given("advertise", "link", "reached-at", "by", "allow-down", "skip-verify", "i-have-verified-off"),
+				command: "hanode member " + o.verb + " " + args[0] + o.given("advertise", "link", "reached-at", "by", "allow-down", "skip-verify"),
 				next:    []string{firstOf(o.next, "hanode member list")}, do: send(e, o.which, &o.req),
 				words: func(p *api.Plan) []string { return declareOff(p, &o.req.VerifiedOff) }})
 		}),

@@ -196,6 +196,14 @@ func (e *env) showPlan(ctx context.Context, o order) error {
 	if err != nil {
 		return err
 	}
+	if o.command != "" && o.words != nil {
+		// At a terminal, the prompt asks about the parties that the user has not named.
+		off := o.flags.given("i-have-verified-off")
+		if !e.Interactive && len(p.VerifiedOff) > 0 {
+			off = " --i-have-verified-off=" + strings.Join(p.VerifiedOff, ",")
+		}
+		o.command += off
+	}
 	for _, service := range p.Discard {
 		if !slices.Contains(o.flags.discard, service) {
 			o.command = "" // it would be refused; the plan's note says what to do

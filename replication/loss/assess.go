@@ -15,7 +15,7 @@ type assessment struct {
 	counted   []*Replica // affected replicas whose operations are already in Answer.Operations
 
 	uncovered []*Replica // affected replicas whose content is unknown, and that nothing covers
-	inferred  []*Replica // affected replicas that are unreachable, but covered by a current replica
+	inferred  []*Replica // affected replicas that cannot be compared, but are covered by a current replica
 	certain   bool       // some loss does not depend on an unexamined replica
 	answer    Answer
 }
@@ -55,12 +55,19 @@ func mayHaveGivenUpWrites(h replication.History) bool {
 	return false
 }
 
-// examineNative handles an affected database that reported its state.
+// examineNative handles an affected database. Only one that is streaming has been compared with the primary. Any other may have been
+// changed while it was stopped, and counts like an unreachable replica.
 func (s *assessment) examineNative(r *Replica) {
-	if k := s.current(r); k != nil && r.Distrusted == "" {
-		add(&s.answer.Proof, k.Node)
-	} else {
+	switch k := s.current(r); {
+	case r.Reachable && k == nil, r.Distrusted != "", r.Unsaved != "" && !s.act.Promotion:
 		s.uncovered = append(s.uncovered, r)
+	case r.Reachable && (r.Active || r.Following):
+		add(&s.answer.Proof, k.Node)
+	default:
+		s.infer(r)
+	}
+	if s.act.Kind == Remove && len(r.Divergent) > 0 { // no other node has the same directory
+		s.answer.Losses, s.certain = append(s.answer.Losses, Loss{Node: r.Node, Divergent: r.Divergent}), true
 	}
 }
 

@@ -28,7 +28,7 @@ type Replica struct {
 	Node string `json:"node"`
 
 	// Reachable: the replica has reported its state. If not, Why gives the reason, and only Site,
-	// Node, InSync and Holder are meaningful.
+	// Node, InSync, Holder, Native, Unsaved and Divergent are meaningful.
 	Reachable bool   `json:"reachable"`
 	Why       string `json:"why,omitempty"`
 
@@ -76,6 +76,8 @@ type Replica struct {
 
 	// Native: a database replicates this data itself. It has no history to compare, so only Active and InSync are evidence.
 	Native bool `json:"native,omitempty"`
+	// Unsaved: why a database that is not active may have commits that no primary sent to it, and that it has not saved yet.
+	Unsaved string `json:"unsaved,omitempty"`
 	// Drains lists the standbys of a database in mode async that a planned move brings up to date before it proceeds.
 	Drains []string `json:"drains,omitempty"`
 
@@ -97,7 +99,7 @@ type Disk struct {
 	FreeBytes int64  `json:"free_bytes"`
 }
 
-// DivergentSet is a saved set of writes that the service's history does not contain.
+// DivergentSet is a saved set of writes that the service's history does not contain. That of a database has only a Name, which is its path.
 type DivergentSet struct {
 	Name       string           `json:"name"`
 	Last       cluster.Position `json:"last"`
@@ -180,7 +182,7 @@ type Answer struct {
 	// Abandoned lists unreachable replicas that are removed, and that may still have writes which an earlier promotion gave up.
 	// That loss was accepted then and does not affect Verdict, but those writes can no longer become a divergent set.
 	Abandoned []string
-	// Unchecked lists the nodes that are given up without being examined, although Verdict is Nothing. The current data is safe,
+	// Unchecked lists the nodes that are given up without being compared, although Verdict is Nothing. The current data is safe,
 	// so the action needs no confirmation, but a plan cannot rule out that older data is lost.
 	Unchecked []string
 
@@ -225,7 +227,7 @@ func Assess(inv Inventory, act Action) Answer {
 		}
 	}
 	for _, r := range s.affected {
-		if r.Reachable && r.Native {
+		if r.Native {
 			s.examineNative(r)
 		} else if r.Reachable {
 			s.examine(r)

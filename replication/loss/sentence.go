@@ -24,11 +24,12 @@ func (s *assessment) sentence() string {
 	for i := range a.Losses {
 		parts = append(parts, s.describe(&a.Losses[i]))
 	}
-	if a.Verdict == Lost {
-		return strings.Join(parts, "; ")
-	}
 	for _, r := range s.uncovered {
-		if r.Distrusted != "" {
+		if a.Verdict == Lost && !r.Native {
+			continue
+		} else if why, _, _ := strings.Cut(cmp.Or(r.Distrusted, r.Unsaved), ". "); r.Native && why != "" { // a remedy may follow the reason
+			parts = append(parts, fmt.Sprintf("%s may have commits of %s that no remaining replica has (%s)", r.Node, a.Service, why))
+		} else if r.Distrusted != "" {
 			parts = append(parts, fmt.Sprintf("the replica on %s is damaged and may have writes of %s that no other replica has", r.Node, a.Service))
 		} else if r.IsPinnedWithStandby(s.act) {
 			parts = append(parts, fmt.Sprintf("%s is pinned to %s, which may continue without its standby at any time", a.Service, r.Node))
@@ -39,6 +40,9 @@ func (s *assessment) sentence() string {
 		} else {
 			parts = append(parts, fmt.Sprintf("%s and may have writes of %s that no other replica has", unexamined(r), a.Service))
 		}
+	}
+	if a.Verdict == Lost {
+		return strings.Join(parts, "; ")
 	}
 	for _, r := range s.remaining {
 		if slices.Contains(a.Unexamined, r.Node) {
@@ -88,10 +92,21 @@ func (s *assessment) describe(l *Loss) string {
 	if len(l.Adopted) > 0 && !l.OnlyConsistent && !l.Unrelated {
 		parts = append(parts, fmt.Sprintf("the files that were adopted on %s as volume %s of %s, which %s", l.Node, list(l.Adopted), service, others))
 	}
-	if n := len(l.Divergent); n > 0 {
+	if n := len(l.Divergent); n > 0 && s.inv.Find(l.Node).Native {
+		parts = append(parts, fmt.Sprintf("the divergent data of %s that %s has saved in %s", service, l.Node, l.SavedIn()))
+	} else if n > 0 {
 		parts = append(parts, fmt.Sprintf("%s of %s saved on %s", count(uint64(n), "divergent set"), service, l.Node))
 	}
 	return strings.Join(parts, " and ")
+}
+
+// SavedIn returns the path of a database's divergent data, or the directory that contains several sets.
+func (l *Loss) SavedIn() string {
+	path := l.Divergent[0].Name
+	if i := strings.LastIndex(path, "/"); i > 0 && len(l.Divergent) > 1 {
+		return path[:i]
+	}
+	return path
 }
 
 // unlessSaved names a divergent set on a remaining node that may contain lost operations. It does not change

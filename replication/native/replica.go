@@ -86,6 +86,18 @@ func (r *Replica) Resumes() bool {
 // PrecedesForce reports whether another node was promoted by force since the replica last followed a primary (N7).
 func (r *Replica) PrecedesForce() bool { return r.Facts.Forced > r.Receipt.Tenure }
 
+// Unsaved returns why a replica that is not leading may have commits that the current primary does not have, or "".
+func (r *Replica) Unsaved() string {
+	switch {
+	case r.Resumes():
+	case r.PrecedesForce() && r.Facts.Holder.Member != r.Self:
+		return "it has not followed a primary since the forced failover"
+	case !r.Stored.Standby:
+		return "its database is not a standby, and may have accepted writes"
+	}
+	return ""
+}
+
 // Action is the next step toward following a primary.
 type Action uint8
 

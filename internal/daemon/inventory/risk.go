@@ -82,14 +82,16 @@ func (g *Guard) Assess(inv loss.Inventory, action loss.Action) loss.Answer {
 func remediesFor(inv *loss.Inventory, action *loss.Action, a *loss.Answer) (steps []string) {
 	var missing []string
 	for _, node := range a.Unexamined {
-		if !inv.Find(node).Reachable {
+		if r := inv.Find(node); !r.Reachable && !r.Native {
 			missing = append(missing, node)
 		}
 	}
 	if len(missing) > 0 {
 		steps = append(steps, "bring "+strings.Join(missing, " and ")+" back")
 	}
-	onlySets := len(a.Losses) > 0 && !slices.ContainsFunc(a.Losses, func(l loss.Loss) bool {
+	// A database whose node answers is in Unexamined if it may have commits that it has not saved.
+	unsaved := slices.IndexFunc(a.Unexamined, func(node string) bool { return inv.Find(node).Native })
+	onlySets := len(a.Losses) > 0 && unsaved < 0 && !slices.ContainsFunc(a.Losses, func(l loss.Loss) bool {
 		return l.Operations > 0 || l.OnlyConsistent || l.Unrelated || len(l.Adopted) > 0
 	})
 	active := slices.IndexFunc(inv.Replicas, func(r loss.Replica) bool { return r.Active })
@@ -97,15 +99,21 @@ func remediesFor(inv *loss.Inventory, action *loss.Action, a *loss.Answer) (step
 	case onlySets:
 	case active < 0:
 		steps = append(steps, fmt.Sprintf("start the service and let another replica catch up (hanode service start %s, then hanode wait %[1]s --for in-sync)", a.Service))
-	case slices.ContainsFunc(a.Losses, func(l loss.Loss) bool { return l.Node != inv.Replicas[active].Node }):
+	case unsaved >= 0 && a.Unexamined[unsaved] != inv.Replicas[active].Node:
+		steps = append(steps, fmt.Sprintf("let %s follow the primary again (hanode status %s shows what prevents that)", a.Unexamined[unsaved], a.Service))
+	case unsaved < 0 && slices.ContainsFunc(a.Losses, func(l loss.Loss) bool { return l.Node != inv.Replicas[active].Node }):
 		steps = append(steps, "find out why a replica is not replicating from the active node (hanode volume status "+a.Service+", hanode site status)")
 	case inv.Replicas[active].IsPinnedWithStandby(action):
 		steps = append(steps, "move the service first (hanode switchover "+a.Service+")")
 	default:
 		steps = append(steps, fmt.Sprintf("let another replica catch up (hanode wait %s --for in-sync; in mode async, hanode service stop %[1]s)", a.Service))
 	}
-	if slices.ContainsFunc(a.Losses, func(l loss.Loss) bool { return len(l.Divergent) > 0 }) {
-		steps = append(steps, "merge or discard the divergent sets (hanode volume divergent list "+a.Service+")")
+	for _, l := range a.Losses { // the guard lists each step once
+		if len(l.Divergent) > 0 && inv.Find(l.Node).Native {
+			steps = append(steps, fmt.Sprintf("review %s on %s, and then move or delete it", l.SavedIn(), l.Node))
+		} else if len(l.Divergent) > 0 {
+			steps = append(steps, "merge or discard the divergent sets (hanode volume divergent list "+a.Service+")")
+		}
 	}
 	return steps
 }

@@ -41,6 +41,29 @@ func TestARefusalSaysHowToKeepTheData(t *testing.T) {
 	}
 }
 
+func TestARefusalSaysHowToKeepTheDataOfADatabase(t *testing.T) {
+	const saved = "/db.hanode/divergent"
+	primary := loss.Replica{Node: "a", Native: true, Reachable: true, HasData: true, Consistent: true, InSync: true, Active: true}
+	stopped := primary
+	stopped.Active = false
+	one, two := []loss.DivergentSet{{Name: saved + "/1"}}, []loss.DivergentSet{{Name: saved + "/1"}, {Name: saved + "/2"}}
+	for _, c := range []struct {
+		a, b     loss.Replica
+		risk, do string
+	}{
+		{primary, loss.Replica{Reachable: true, Following: true, Divergent: one}, "the divergent data of db that b has saved in " + saved + "/1", "review " + saved + "/1 on b"},
+		{primary, loss.Replica{Why: "it is cloning", Divergent: two}, "the divergent data of db that b has saved in " + saved, "review " + saved + " on b"},
+		{primary, loss.Replica{Reachable: true, Distrusted: "it is another one. Move it"}, "unknown: b may have commits of db that no remaining replica has (it is another one)", "let b follow"},
+		{primary, loss.Replica{Unsaved: "forced", Divergent: one}, "saved in " + saved + "/1; b may have commits of db that no remaining replica has (forced)", "let b follow"},
+		{stopped, loss.Replica{Reachable: true, InSync: true, Unsaved: "not a standby"}, "b may have commits of db", "start the service"},
+	} {
+		g := Guard{What: "removal"}
+		c.b.Node, c.b.Native = "b", true
+		g.Assess(loss.Inventory{Service: "db", Replicas: []loss.Replica{c.a, c.b}}, loss.Action{Kind: loss.Remove, Nodes: []string{"b"}})
+		expect(t, daemontest.Result(nil, g.Check(api.Order{})), "error(refused)", c.risk, "do: "+c.do, "!hanode volume", "!damaged")
+	}
+}
+
 func TestOnlyADeclaredLossIsAccepted(t *testing.T) {
 	g := Guard{Command: "hanode wipe", Answers: []loss.Answer{{Service: "web", Verdict: loss.Nothing}, {Service: "db", Sentence: "all"}}}
 	declared := api.Order{Discard: []string{"db"}}

@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"encoding/json"
 	"net"
 	"path/filepath"
@@ -23,6 +24,7 @@ import (
 	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/daemon/admit"
 	"github.com/hanode/hanode/internal/daemon/data"
+	"github.com/hanode/hanode/internal/daemon/disks"
 	"github.com/hanode/hanode/internal/daemon/local"
 	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/daemon/replicator"
@@ -73,6 +75,12 @@ func (n *Node) newDatabase(run *service.Runner) (*database, error) {
 	db := &database{tools: tools, Replicator: replicator.New(replicator.Config{No: run.No, Node: n.dir.Identity.Name, Driver: driver, Runner: run, Log: n.log,
 		ReceiptFile: filepath.Join(n.dir.Path, "databases", run.Name+".json"), Step: n.m.Step, ReportSeq: data.NextReport, Hosts: n.hostsOf,
 		IsServed: func() bool { return n.isServed(run.No) }, Raise: n.raise, Clear: n.clear,
+		CheckReleased: func() error {
+			if p := disks.Unreleased(n.dir.Path, run.Spec(), n.dir.Identity.Name); len(p) > 0 {
+				return fmt.Errorf("%s; %s", p[0].What, p[0].Remedy)
+			}
+			return nil
+		},
 		ForceCommand: func(holder cluster.MemberNo) api.Command {
 			var name string
 			if holder != 0 {

@@ -48,7 +48,11 @@ func (b *Checker) unfit(next *cluster.Spec, self string) []spec.Problem {
 	var out []spec.Problem
 	for i := range next.Services {
 		sv := &next.Services[i]
-		if len(sv.Volumes) == 0 || !slices.Contains(sv.Nodes, self) {
+		if !slices.Contains(sv.Nodes, self) {
+			continue
+		}
+		out = append(out, disks.Unreleased(b.StateDir, sv, self)...)
+		if len(sv.Volumes) == 0 {
 			continue
 		}
 		data, err := b.DataID(disks.FirstBacking(sv))

@@ -39,6 +39,25 @@ func TestFilesAtAMountPointCanBeAdoptedOnlyWhereTheDataBegins(t *testing.T) {
 	}
 }
 
+func TestADatabaseCannotBeInAVolumeThatWasNotReleased(t *testing.T) {
+	b, _ := newChecker(t, daemontest.Web)
+	point := t.TempDir()
+	kept, err := json.Marshal(disks.Kept{Had: map[string]disks.Place{"pgdata": {Path: point}}})
+	must(t, err)
+	must(t, os.MkdirAll(b.StateDir+"/volumes", 0o700))
+	must(t, os.WriteFile(b.StateDir+"/volumes/db.json", kept, 0o600))
+	check := func(dir, want string) {
+		t.Helper()
+		sv := cluster.ServiceSpec{Name: "db", Nodes: []string{"a"}, Replication: &cluster.ReplicationSpec{DataDirectory: dir}}
+		wantText(t, b.unfit(&cluster.Spec{Services: []cluster.ServiceSpec{sv}}, "a"), want)
+	}
+	check(point, "hanode volume release db/pgdata on a")
+	check(point+"/main", "hanode volume release db/pgdata on a")
+	check(point+"2", "")
+	must(t, os.WriteFile(point+"/PG_VERSION", nil, 0o600))
+	check(point, "")
+}
+
 func TestAnAddedVolumeMustNotLoseTheFilesOfThisNode(t *testing.T) {
 	remote := []cluster.RemoteSpec{{Site: "lyon"}}
 	for _, c := range []struct {

@@ -81,7 +81,8 @@ type Config struct {
 	Raise     func(k *alarm.Kind, object string, words ...any)
 	Clear     func(k *alarm.Kind, object string)
 
-	ForceCommand func(holder cluster.MemberNo) api.Command // promotes this node; holder is 0 if no other node is active
+	CheckReleased func() error                              // fails while the data directory is in a former volume
+	ForceCommand  func(holder cluster.MemberNo) api.Command // promotes this node; holder is 0 if no other node is active
 }
 
 const (
@@ -232,7 +233,9 @@ func (r *Replicator) observe(ctx context.Context) {
 
 func (r *Replicator) inspect(ctx context.Context) {
 	r.Driver.Close()
-	r.stored, r.inspectErr = r.Driver.Inspect(ctx, r.receipt.get().Position)
+	if r.stored, r.inspectErr = (native.Stored{}), r.CheckReleased(); r.inspectErr == nil {
+		r.stored, r.inspectErr = r.Driver.Inspect(ctx, r.receipt.get().Position)
+	}
 	if r.inspectedAt = time.Now(); ctx.Err() != nil {
 		r.inspectedAt = time.Time{}
 	}

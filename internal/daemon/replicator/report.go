@@ -47,7 +47,7 @@ func (r *Replicator) report(f *decide.Facts) {
 		e.Seq, e.Before = r.ReportSeq(), &f.Facts
 		r.Step(e)
 	}
-	if time.Since(r.listedAt) >= 5*time.Second {
+	if time.Since(r.listedAt) >= time.Second {
 		if sets, err := r.Driver.Divergent(); err == nil {
 			r.divergent = sets
 		}
@@ -56,16 +56,7 @@ func (r *Replicator) report(f *decide.Facts) {
 	status := r.describe(f, own)
 	r.raiseAlarms(f, &status)
 
-	replica := loss.Replica{Native: true, Reachable: usable, Why: c.Failed, HasData: usable, Consistent: usable,
-		Active: own.State == api.DatabasePrimary, Following: r.sample.Streaming}
-	switch condition := r.evidence(f).Judge(); {
-	case r.inspectErr != nil, own.State != api.DatabaseUnusable, condition == native.Missing, condition == native.Broken, condition == native.Intact:
-	default: // force can promote it
-		replica.Reachable, replica.HasData, replica.Consistent, replica.Distrusted = true, true, true, own.Why
-	}
-	if replica.Active && r.Runner.Spec().Replication.Async() && f.Alone == 0 {
-		replica.Drains = names(f, f.InSync)
-	}
+	replica := r.lossReplica(f, own, c.Failed)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.status, r.replica = status, replica
@@ -74,6 +65,29 @@ func (r *Replicator) report(f *decide.Facts) {
 	} else {
 		r.freshness.Answers = false
 	}
+}
+
+// lossReplica describes this node's database to the loss rule. failed is why it cannot be promoted, if so.
+func (r *Replicator) lossReplica(f *decide.Facts, own api.DatabaseReplica, failed string) loss.Replica {
+	usable, evidence := failed == "", r.evidence(f)
+	replica := loss.Replica{Native: true, Reachable: usable, Why: failed, HasData: usable, Consistent: usable,
+		Active: own.State == api.DatabasePrimary, Following: r.sample.Streaming}
+	switch condition := evidence.Judge(); {
+	case r.inspectErr != nil, condition == native.Missing, condition == native.Broken:
+	case condition != native.Intact && own.State == api.DatabaseUnusable: // force can promote it
+		replica.Reachable, replica.HasData, replica.Consistent, replica.Distrusted = true, true, true, own.Why
+	case r.leading == nil:
+		replica.Unsaved = evidence.Unsaved()
+	}
+	if replica.Active && r.Runner.Spec().Replication.Async() && f.Alone == 0 {
+		replica.Drains = names(f, f.InSync)
+	}
+	for _, set := range r.divergent {
+		if set.Commits != 0 {
+			replica.Divergent = append(replica.Divergent, loss.DivergentSet{Name: set.Path})
+		}
+	}
+	return replica
 }
 
 // Freshness returns how current the data is that queries see on this node.

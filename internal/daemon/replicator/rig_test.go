@@ -47,6 +47,7 @@ type node struct {
 	waits             bool
 	diverged, refuses bool
 	noClone           bool
+	unreleased        error
 	stalled, hung     bool // its disk; hung is what the core was told
 	pending           string
 	ownState          cluster.ReplicaState
@@ -96,9 +97,10 @@ func (r *rig) newNode(no cluster.MemberNo, mode, user string) *node {
 		}})
 	n.Replicator = New(Config{Node: fmt.Sprint(no), ReceiptFile: filepath.Join(dir, "databases", "db.json"), Driver: slowDisk{driver, n}, Runner: n, Log: slog.New(slog.DiscardHandler),
 		Step: n.playCore, ReportSeq: func() uint64 { return 1 }, Hosts: hosts, IsServed: func() bool { return true },
-		ForceCommand: func(cluster.MemberNo) api.Command { return api.OpForce.Command(api.ForceRequest{Service: "db"}) },
-		Raise:        func(k *alarm.Kind, _ string, _ ...any) { r.do(func() { n.alarms[k.Code] = true }) },
-		Clear:        func(k *alarm.Kind, _ string) { r.do(func() { delete(n.alarms, k.Code) }) }})
+		CheckReleased: func() (err error) { r.do(func() { err = n.unreleased }); return err },
+		ForceCommand:  func(cluster.MemberNo) api.Command { return api.OpForce.Command(api.ForceRequest{Service: "db"}) },
+		Raise:         func(k *alarm.Kind, _ string, _ ...any) { r.do(func() { n.alarms[k.Code] = true }) },
+		Clear:         func(k *alarm.Kind, _ string) { r.do(func() { delete(n.alarms, k.Code) }) }})
 	return n
 }
 

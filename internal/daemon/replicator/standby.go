@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"syscall"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -176,9 +175,6 @@ func (r *Replicator) clone(ctx context.Context, f *decide.Facts, hosts []string,
 	r.inspect(ctx)
 	keep = !r.stored.Empty && (keep || r.inspectErr != nil || r.stored.Directory != judged.Directory)
 	if err := r.Driver.Install(keep); err != nil {
-		if errors.Is(err, syscall.EPERM) { // the mount point of a volume is immutable
-			return fmt.Errorf("cannot install the clone: %w. If the directory was a volume, run %s, and move it away", err, r.releaseCommand())
-		}
 		return fmt.Errorf("cannot install the clone: %w", err)
 	}
 	r.stored.Identity, r.listedAt = c.Identity, time.Time{}
@@ -210,8 +206,6 @@ func (r *Replicator) repairing(ctx context.Context, f *decide.Facts, state strin
 	return err
 }
 
-func (r *Replicator) releaseCommand() string { return "hanode volume release " + r.service + "/VOLUME" }
-
 // whyUnusable returns why the replica may be neither started nor promoted, or nil. It adopts a replica that may be adopted.
 func (r *Replicator) whyUnusable(f *decide.Facts) error {
 	if r.inspectErr != nil {
@@ -220,7 +214,7 @@ func (r *Replicator) whyUnusable(f *decide.Facts) error {
 	dir := r.Runner.Spec().Replication.DataDirectory
 	var force, provide string // remedies for the only node in sync
 	if f.InSync == cluster.SetOf(f.Self.Member) {
-		force, provide = ". To use it anyway, run "+r.ForceCommand(0).String(), ". Restore it there, or run "+r.releaseCommand()+" if it is still in a volume"
+		force, provide = ". To use it anyway, run "+r.ForceCommand(0).String(), ". Restore it there"
 	}
 	switch r.evidence(f).Judge() {
 	case native.Intact:

@@ -80,6 +80,7 @@ func TestReplicationSurvivesASwitchoverAndAFailover(t *testing.T) {
 	}
 	b.awaitAlarm("divergent", dbData+".hanode/divergent/wal-")
 	t.Log(b.hanodeOK("status", "db"))
+	b.fails(b.host("a"), 3, dbData+".hanode/divergent/wal-", "member", "remove", "b", "--yes")
 
 	b.hanodeOK("service", "stop", "db", "--yes")
 	b.hanodeOK("service", "start", "db")
@@ -102,8 +103,8 @@ func TestReplicationPromotesAnOutdatedStandbyOnlyByForce(t *testing.T) {
 	b.kill("a")
 	b.signalDB("b", "KILL", "walreceiver")
 	b.staysDown(w)
-	if plan := b.hanodeOK("force", "db", "--to", "b", "--plan"); !strings.Contains(plan, "unknown") {
-		t.Errorf("the plan does not warn of a loss:\n%s", plan)
+	if plan := b.hanodeOK("force", "db", "--to", "b", "--plan"); !strings.Contains(plan, "unknown") || !strings.Contains(plan, "--accept-loss --i-have-verified-off=a") {
+		t.Errorf("the plan does not warn of a loss, or its command would be refused:\n%s", plan)
 	}
 	b.hanodeOK("force", "db", "--to", "b", "--accept-loss", "--i-have-verified-off", "a", "--yes")
 	w.awaitCommits()
@@ -349,6 +350,27 @@ func TestReplicationIsRemovedStepByStep(t *testing.T) {
 	b.applySpec(b.specWith("wan", "", "cold"))
 	w.awaitCommits()
 	w.judge()
+}
+
+func TestReplicationKeepsAStandbyThatWasStartedByHand(t *testing.T) {
+	longReplicationTest(t)
+	b, w := startDB(t, "", "a", "b")
+	w.stop()
+	b.hanodeOK("service", "stop", "db", "--yes")
+	b.on("b", "rm "+dbData+"/standby.signal; echo 'insert into acks values (-1)' | ("+asPostgres(b.bin+"/postgres --single -D "+dbData+" postgres")+")")
+	b.nodes = []string{"a"}
+	file := filepath.Join(b.shared, "alone.hcl")
+	must(t, os.WriteFile(file, []byte(b.specWith("wan", "", "cold")), 0o644))
+	b.nodes = []string{"a", "b"}
+	b.until("the plan has noticed the change", func() bool { return strings.Contains(b.hanodeOK("apply", file, "--plan"), "--discard") })
+	b.fails(b.host("a"), 3, "b may have commits", "apply", file, "--yes")
+
+	b.hanodeOK("service", "start", "db")
+	b.awaitAlarm("divergent", dbData+".hanode/divergent/")
+	b.awaitInSync()
+	b.fails(b.host("a"), 3, dbData+".hanode/divergent/", "apply", file, "--yes")
+	b.on("b", "rm -r "+dbData+".hanode/divergent/*")
+	b.until("nothing is at risk", func() bool { return strings.Contains(b.hanodeOK("apply", file, "--plan"), "At risk: nothing") })
 }
 
 func TestReplicationMovesWithItsGroup(t *testing.T) {

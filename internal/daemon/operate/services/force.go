@@ -132,8 +132,12 @@ func forcePlan(r *api.ForceRequest, old string, logged api.Risk, inv loss.Invent
 	}
 	plan.Risk.Text = cmp.Or(strings.Join(notes, "; "), plan.Risk.Text)
 	if target := inv.Find(r.To); target != nil && target.Distrusted != "" {
-		plan.Warnings = append(plan.Warnings, "the replica on "+r.To+" is not trusted, because "+target.Distrusted+
-			". The service continues without the data of the other replicas, but they stay unchanged until you discard them")
+		why, others := target.Distrusted, "they stay unchanged until you discard them"
+		if target.Native {
+			why, _, _ = strings.Cut(why, ". ") // its remedy is this command
+			others = "their nodes keep it as divergent data before they clone " + r.To
+		}
+		plan.Warnings = append(plan.Warnings, "the replica on "+r.To+" is not trusted, because "+why+". The service continues without the data of the other replicas, but "+others)
 	}
 	return plan
 }
