@@ -17,6 +17,7 @@ type Receipt struct {
 	Position Position      `json:"position"`
 
 	Rewinding uint64 `json:"rewinding,omitempty"` // the Stored.Directory in which a rewind has begun, so that its files are not usable
+	Standby   bool   `json:"standby,omitempty"`   // it has run as a standby, and hanode has not begun to promote it since
 	Altered   bool   `json:"altered,omitempty"`   // the standby was promoted outside hanode
 	Alone     Flag   `json:"alone,omitzero"`
 }
@@ -40,10 +41,10 @@ const (
 	Broken     // a rewind was interrupted
 	Unmanaged  // hanode has not used this data
 	NotPrimary // the service would begin with a standby of some other primary
-	Altered
-	Replaced  // it is another database than in the receipt
-	Restored  // it is older than the receipt
-	Restarted // it is listed as in sync, but may have lost commits when it stopped
+	Altered    // the standby was promoted, or started as a primary, outside hanode
+	Replaced   // it is another database than in the receipt
+	Restored   // it is older than the receipt
+	Restarted  // it is listed as in sync, but may have lost commits when it stopped
 )
 
 func (r *Replica) managed() bool { return r.Receipt.Identity != "" && r.Receipt.Lifetime == r.Lifetime }
@@ -71,6 +72,8 @@ func (r *Replica) Judge() Condition {
 		return Altered
 	case !r.Stored.Reached:
 		return Restored
+	case r.Receipt.Standby && r.Stored.Served: // its history may look like the primary's, because that creates no timeline
+		return Altered
 	case r.Stored.Restarted && r.Facts.InSync.Has(r.Self) && !forced:
 		return Restarted
 	}

@@ -24,6 +24,8 @@ func TestWhatAReplicaMayDo(t *testing.T) {
 		counted   change = func(_ *Replica, c *Comparison) { c.Counted = true }
 		accepted  change = func(r *Replica, _ *Comparison) { r.Receipt.Tenure = 5 }
 		altered   change = func(r *Replica, _ *Comparison) { r.Receipt.Altered = true }
+		followed  change = func(r *Replica, _ *Comparison) { r.Receipt.Standby = true }
+		served    change = func(r *Replica, _ *Comparison) { r.Stored.Served = true }
 	)
 	relation := func(is Relation) change { return func(_ *Replica, c *Comparison) { c.Relation = is } }
 	tenure := func(e cluster.Epoch) change { return func(_ *Replica, c *Comparison) { c.Tenure = e } }
@@ -58,6 +60,11 @@ func TestWhatAReplicaMayDo(t *testing.T) {
 		"restarted and forced":                 {[]change{restarted, only, forced, accepted}, Intact, Follow},
 		"replaced":                             {[]change{replaced}, Replaced, Hold},
 		"promoted by hand":                     {[]change{altered}, Altered, SetAside},
+		"started by hand":                      {[]change{followed, served}, Altered, SetAside},
+		"started by hand and in sync":          {[]change{followed, served, inSync}, Altered, Wait},
+		"started by hand and forced":           {[]change{followed, served, only, forced}, Adoptable, Wait},
+		"a standby that has run":               {[]change{followed}, Intact, Follow},
+		"a former primary":                     {[]change{served, primary}, Intact, Follow},
 		"an existing standby":                  {[]change{unknown}, Unmanaged, Follow},
 		"an existing standby that diverged":    {[]change{unknown, relation(Diverged)}, Unmanaged, Hold},
 		"an existing primary":                  {[]change{unknown, primary}, Unmanaged, Hold},

@@ -21,6 +21,7 @@ import (
 // control is the part of pg_control that the driver uses.
 type control struct {
 	identity    string
+	primary     bool // the server last ran outside recovery
 	timeline    uint32
 	reached     native.Position // the files may contain changes up to here
 	checkpoint  native.Position
@@ -45,6 +46,7 @@ func (d *Driver) readControl(ctx context.Context) (control, error) {
 	c := control{identity: field["Database system identifier"], checkpoint: parseLSN(field["Latest checkpoint location"]),
 		timeline:    uint32(max(number("Latest checkpoint's TimeLineID"), number("Min recovery ending loc's timeline"))),
 		segmentSize: number("Bytes per WAL segment"), pageSize: number("WAL block size")}
+	c.primary = slices.Contains([]string{"in production", "shutting down", "shut down"}, field["Database cluster state"])
 	c.reached = max(c.checkpoint, parseLSN(field["Minimum recovery ending location"]))
 	if strings.Contains(out, "WARNING") || c.identity == "" || c.timeline == 0 || c.segmentSize == 0 || c.segmentSize > 1<<30 || c.pageSize == 0 {
 		return control{}, fmt.Errorf("the control file in %s is damaged, or belongs to another major version of PostgreSQL; on a standby, move that directory away to clone the primary", d.dataDir())
@@ -119,6 +121,7 @@ func (d *Driver) reaches(c *control, p native.Position) (found bool, err error) 
 func (d *Driver) Inspect(ctx context.Context, receipt native.Position) (s native.Stored, err error) {
 	dir := d.dataDir()
 	var version []byte
+	var backup bool
 	err = d.asUser(func() error {
 		entries, err := os.ReadDir(dir)
 		if s.Empty = errors.Is(err, os.ErrNotExist) || err == nil && len(entries) == 0; s.Empty {
@@ -131,7 +134,7 @@ func (d *Driver) Inspect(ctx context.Context, receipt native.Position) (s native
 			return err
 		}
 		s.Directory = st.Ino
-		s.Standby = exists(filepath.Join(dir, "standby.signal"))
+		s.Standby, backup = exists(filepath.Join(dir, "standby.signal")), exists(filepath.Join(dir, "backup_label"))
 		if version, err = smallfile.ReadRegular(filepath.Join(dir, "PG_VERSION"), 64); err != nil {
 			return fmt.Errorf("%s is not empty, and is not a PostgreSQL data directory: %w", dir, err)
 		}
@@ -150,7 +153,7 @@ func (d *Driver) Inspect(ctx context.Context, receipt native.Position) (s native
 	if err != nil {
 		return s, err
 	}
-	s.Identity = c.identity
+	s.Identity, s.Served = c.identity, c.primary && !backup
 	s.Reached, err = d.reaches(&c, receipt)
 	return s, err
 }

@@ -108,6 +108,11 @@ func (r *Replicator) beginLeading(ctx context.Context, f *decide.Facts, tenure c
 	if err := r.whyUnusable(f); err != nil {
 		return err
 	}
+	if r.receipt.get().Standby { // otherwise, after a crash, this promotion would look like one outside hanode
+		if err := r.receipt.store(func(x *native.Receipt) { x.Standby = false }); err != nil {
+			return err
+		}
+	}
 	if r.leading == nil || r.leading.tenure != tenure {
 		r.leading = &leading{tenure: tenure, Primary: native.NewPrimary(f.Self, *r.Runner.Spec().Replication, tenure, f.Facts)}
 		clear(r.sent)

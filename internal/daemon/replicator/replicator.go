@@ -227,7 +227,11 @@ func (r *Replicator) observe(ctx context.Context) {
 	r.inspectedAt = time.Time{}
 	if r.sample, r.observeErr = r.Driver.Observe(ctx); r.observeErr == nil {
 		r.answeredAt, r.stored.Restarted = time.Now(), r.sample.Idle && r.stored.Standby
-		r.receipt.note(func(x *native.Receipt) { x.Position = max(x.Position, r.sample.Stored) })
+		standby := r.asStandby && r.leading == nil && !r.sample.Primary
+		r.stored.Served = r.stored.Served && !standby
+		r.receipt.note(func(x *native.Receipt) {
+			x.Position, x.Standby = max(x.Position, r.sample.Stored), x.Standby || standby
+		})
 	}
 }
 

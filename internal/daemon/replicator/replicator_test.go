@@ -95,6 +95,22 @@ func TestAStandbyThatWasPromotedByHandIsStoppedAndSaved(t *testing.T) {
 	})
 }
 
+func TestTheReceiptOnDiskAllowsAPromotionBeforeItBegins(t *testing.T) {
+	withRig(t, cluster.ReplicationSync, func(r *rig) {
+		isStandby := func() bool {
+			var saved receipt
+			r.must(saved.load(r.b.ReceiptFile))
+			return saved.get().Standby
+		}
+		if time.Sleep(2500 * time.Millisecond); !isStandby() {
+			r.Fatal("the receipt does not record that b has run as a standby")
+		}
+		if r.must(r.grant(r.b)); isStandby() {
+			r.Error("after a crash, b would count as promoted outside hanode")
+		}
+	})
+}
+
 func TestAStandbyStopsFollowingAsSoonAsAnotherNodeIsForced(t *testing.T) {
 	withRig(t, cluster.ReplicationAsync, func(r *rig) {
 		r.do(func() {

@@ -230,7 +230,7 @@ func (r *Replicator) whyUnusable(f *decide.Facts) error {
 	case native.NotPrimary:
 		return fmt.Errorf("%s is a standby, and another node may have newer data. Stop and remove the service, and apply it again with the primary's node first in nodes%s", dir, force)
 	case native.Altered:
-		return fmt.Errorf("the standby in %s was promoted outside hanode%s", dir, force)
+		return fmt.Errorf("the standby in %s was promoted, or started as a primary, outside hanode%s", dir, force)
 	case native.Restarted:
 		return fmt.Errorf("the standby in %s has stopped following the primary, and may have lost what it had received%s", dir, force)
 	case native.Replaced:

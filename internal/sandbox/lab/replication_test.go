@@ -352,12 +352,13 @@ func TestReplicationIsRemovedStepByStep(t *testing.T) {
 	w.judge()
 }
 
+// Such a standby has no new timeline. If it followed the primary, it would acknowledge commits that it cannot replay.
 func TestReplicationKeepsAStandbyThatWasStartedByHand(t *testing.T) {
-	longReplicationTest(t)
 	b, w := startDB(t, "", "a", "b")
 	w.stop()
 	b.hanodeOK("service", "stop", "db", "--yes")
 	b.on("b", "rm "+dbData+"/standby.signal; echo 'insert into acks values (-1)' | ("+asPostgres(b.bin+"/postgres --single -D "+dbData+" postgres")+")")
+	b.on("b", asPostgres("touch "+dbData+"/standby.signal"))
 	b.nodes = []string{"a"}
 	file := filepath.Join(b.shared, "alone.hcl")
 	must(t, os.WriteFile(file, []byte(b.specWith("wan", "", "cold")), 0o644))
