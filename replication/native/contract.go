@@ -108,5 +108,8 @@ type Divergent struct {
 // ErrRefused marks the error of a database that is running, but does not let its driver in.
 var ErrRefused = errors.New("the database refused the connection")
 
+// ErrRunning marks the error of a data directory that is used by a server which hanode has not started.
+var ErrRunning = errors.New("is already running")
+
 // ErrNoPrimary marks the error of a source that is unreachable or is not serving yet. Waiting is the only remedy.
 var ErrNoPrimary = errors.New("the primary is not available")

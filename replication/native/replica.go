@@ -89,14 +89,13 @@ func (r *Replica) Resumes() bool {
 // PrecedesForce reports whether another node was promoted by force since the replica last followed a primary (N7).
 func (r *Replica) PrecedesForce() bool { return r.Facts.Forced > r.Receipt.Tenure }
 
-// Unsaved returns why a replica that is not leading may have commits that the current primary does not have, or "".
+// Unsaved returns why a replica that is not leading may have acknowledged commits that no failover has given up, or "".
 func (r *Replica) Unsaved() string {
 	switch {
-	case r.Resumes():
-	case r.PrecedesForce() && r.Facts.Holder.Member != r.Self:
+	case r.Judge() == Altered:
+		return "it has run as a primary outside hanode"
+	case r.PrecedesForce() && r.Facts.Holder.Member != r.Self && !r.Resumes():
 		return "it has not followed a primary since the forced failover"
-	case !r.Stored.Standby:
-		return "its database is not a standby, and may have accepted writes"
 	}
 	return ""
 }

@@ -102,6 +102,12 @@ func (d *Driver) Compare(ctx context.Context, hosts []string, local bool) (out n
 	file, _ := hex.DecodeString(row[4])
 	oldest, _ := c.parseSegment(row[5])
 	out.Relation, out.Fork, err = d.relate(ctx, &c, append(parseHistory(string(file)), span{uint32(timeline), parseLSN(row[2])}), oldest.number)
+	if err == nil && (out.Relation == native.Behind || out.Relation == native.Gap) {
+		var differs bool
+		if differs, err = d.checkpointDiffers(ctx, conn, &c, uint32(timeline)); differs {
+			out.Relation = native.Unrelated
+		}
+	}
 	return out, err
 }
 

@@ -20,13 +20,14 @@ import (
 
 // control is the part of pg_control that the driver uses.
 type control struct {
-	identity    string
-	primary     bool // the server last ran outside recovery
-	timeline    uint32
-	reached     native.Position // the files may contain changes up to here
-	checkpoint  native.Position
-	segmentSize uint64
-	pageSize    uint64
+	identity           string
+	primary            bool // the server last ran outside recovery
+	timeline           uint32
+	reached            native.Position // the files may contain changes up to here
+	checkpoint         native.Position
+	checkpointTimeline uint32
+	segmentSize        uint64
+	pageSize           uint64
 }
 
 func (d *Driver) readControl(ctx context.Context) (control, error) {
@@ -46,6 +47,7 @@ func (d *Driver) readControl(ctx context.Context) (control, error) {
 	c := control{identity: field["Database system identifier"], checkpoint: parseLSN(field["Latest checkpoint location"]),
 		timeline:    uint32(max(number("Latest checkpoint's TimeLineID"), number("Min recovery ending loc's timeline"))),
 		segmentSize: number("Bytes per WAL segment"), pageSize: number("WAL block size")}
+	c.checkpointTimeline = uint32(number("Latest checkpoint's TimeLineID"))
 	c.primary = slices.Contains([]string{"in production", "shutting down", "shut down"}, field["Database cluster state"])
 	c.reached = max(c.checkpoint, parseLSN(field["Minimum recovery ending location"]))
 	if strings.Contains(out, "WARNING") || c.identity == "" || c.timeline == 0 || c.segmentSize == 0 || c.segmentSize > 1<<30 || c.pageSize == 0 {
@@ -147,7 +149,7 @@ func (d *Driver) Inspect(ctx context.Context, receipt native.Position) (s native
 		return s, fmt.Errorf("a replication block needs PostgreSQL %d or later, but %s is older; keep it on a volume instead", minVersion, dir)
 	}
 	if pid := d.postmaster(); pid != "" {
-		return s, fmt.Errorf("PostgreSQL is already running in %s with PID %s; stop it and disable its systemd unit", dir, pid)
+		return s, fmt.Errorf("PostgreSQL %w in %s with PID %s; stop it and disable its systemd unit", native.ErrRunning, dir, pid)
 	}
 	c, err := d.readControl(ctx)
 	if err != nil {

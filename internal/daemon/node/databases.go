@@ -3,8 +3,8 @@ package node
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"encoding/json"
+	"fmt"
 	"net"
 	"path/filepath"
 	"slices"

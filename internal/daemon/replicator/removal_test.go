@@ -43,18 +43,24 @@ func TestAStandbyThatIsNotStreamingIsNotProvenToHaveNothing(t *testing.T) {
 	})
 }
 
-func TestRemovingAFormerPrimaryRisksTheCommitsThatItHasNotSaved(t *testing.T) {
-	withRig(t, cluster.ReplicationAsync, func(r *rig) {
-		r.must(r.grant(r.b))
-		r.a.start()
-		r.await("a is in sync", r.inSync)
-		r.must(r.grant(r.a))
-		r.wantRemoval(loss.Unknown, "its database is not a standby")
+func TestRemovingAFormerPrimaryRisksOnlyDataThatIsKnownToBeUnsaved(t *testing.T) {
+	for want, fault := range map[string]func(*rig){
+		"has not saved that data yet": func(r *rig) { r.b.diverged = true },
+		"since the forced failover":   func(r *rig) { r.facts.Forced = r.facts.Grant; r.commit(r.facts.InSync) },
+	} {
+		withRig(t, cluster.ReplicationAsync, func(r *rig) {
+			r.must(r.grant(r.b))
+			r.a.start()
+			r.await("a is in sync", r.inSync)
+			r.must(r.grant(r.a))
+			r.wantRemoval(loss.Nothing, "b could not be checked") // as when the active node leaves the cluster
 
-		r.do(func() { r.b.noClone, r.facts.Forced = true, r.facts.Grant; r.commit(r.facts.InSync) })
-		r.b.start()
-		r.wantRemoval(loss.Unknown, "since the forced failover")
-	})
+			r.do(func() { r.b.noClone = true; fault(r) })
+			r.b.start()
+			r.await("b reports the failed clone", func() bool { return r.b.alarms[alarm.ReplicationFailed.Code] })
+			r.wantRemoval(loss.Unknown, want)
+		})
+	}
 }
 
 func TestNothingIsClonedIntoAFormerVolume(t *testing.T) {

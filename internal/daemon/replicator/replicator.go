@@ -204,7 +204,9 @@ func (r *Replicator) step(ctx context.Context) (wait time.Duration) {
 	if flag := r.receipt.get().Alone; flag.Obsolete(&f.Facts, f.Self) {
 		r.receipt.note(func(x *native.Receipt) { x.Alone = native.Flag{} })
 	}
-	r.observe(ctx)
+	if r.observe(ctx); r.stored.Served && r.evidence(&f).Judge() == native.Altered { // a later start as a standby would hide it
+		r.receipt.note(func(x *native.Receipt) { x.Altered = true })
+	}
 	if r.leading != nil {
 		wait = r.lead(ctx, &f)
 	} else {

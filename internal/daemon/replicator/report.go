@@ -73,11 +73,15 @@ func (r *Replicator) lossReplica(f *decide.Facts, own api.DatabaseReplica, faile
 	replica := loss.Replica{Native: true, Reachable: usable, Why: failed, HasData: usable, Consistent: usable,
 		Active: own.State == api.DatabasePrimary, Following: r.sample.Streaming}
 	switch condition := evidence.Judge(); {
+	case errors.Is(r.inspectErr, native.ErrRunning):
+		replica.Unsaved = "a server that hanode has not started is using its data directory"
 	case r.inspectErr != nil, condition == native.Missing, condition == native.Broken:
 	case condition != native.Intact && own.State == api.DatabaseUnusable: // force can promote it
 		replica.Reachable, replica.HasData, replica.Consistent, replica.Distrusted = true, true, true, own.Why
 	case r.leading == nil:
-		replica.Unsaved = evidence.Unsaved()
+		if replica.Unsaved = evidence.Unsaved(); replica.Unsaved == "" && r.unsaved {
+			replica.Unsaved = "it has diverged from the primary, and has not saved that data yet"
+		}
 	}
 	if replica.Active && r.Runner.Spec().Replication.Async() && f.Alone == 0 {
 		replica.Drains = names(f, f.InSync)

@@ -31,6 +31,7 @@ type following struct {
 // retry remembers why the last attempt to follow has failed.
 type retry struct {
 	rejoinErr error
+	unsaved   bool          // a comparison has found divergent data, which has not been saved yet
 	repairErr error         // of the last repair; its alarm lasts through the next attempt
 	pause     time.Duration // after a failed repair
 	notBefore time.Time
@@ -104,6 +105,7 @@ func (r *Replicator) rejoin(ctx context.Context, f *decide.Facts) error {
 		return context.Canceled // the next step decides with the new facts
 	}
 	action := replica.Rejoin(c)
+	r.unsaved = r.unsaved || action == native.SetAside || action == native.Rewind && r.saved != c.Fork
 	if (action == native.Follow || action == native.Rewind) && condition != native.Intact {
 		return r.accept(f, c.Tenure)
 	}
@@ -138,7 +140,7 @@ func (r *Replicator) rewind(ctx context.Context, f *decide.Facts, hosts []string
 		if err := driver.SaveDivergent(ctx, c.Fork); err != nil {
 			return err
 		}
-		r.saved, r.listedAt = c.Fork, time.Time{}
+		r.saved, r.unsaved, r.listedAt = c.Fork, false, time.Time{}
 	}
 	recovering := !r.Runner.DatabaseStopped() && r.sample.Applied <= c.Fork && time.Since(r.startedAt) < max(r.Runner.Spec().Database().StartTimeout, time.Minute)
 	if !r.asStandby || recovering {
@@ -177,7 +179,7 @@ func (r *Replicator) clone(ctx context.Context, f *decide.Facts, hosts []string,
 	if err := r.Driver.Install(keep); err != nil {
 		return fmt.Errorf("cannot install the clone: %w", err)
 	}
-	r.stored.Identity, r.listedAt = c.Identity, time.Time{}
+	r.stored.Identity, r.unsaved, r.listedAt = c.Identity, false, time.Time{}
 	return r.accept(f, c.Tenure)
 }
 
