@@ -30,7 +30,8 @@ its vote, and its daemon exits. Volume files are never deleted. With --wipe, the
 emptied so that the machine can join again as a new member.
 
 The command is refused (exit status 3) if a service would stop, unless you use --force. It is also
-refused if this node has data that no other replica has, unless --discard names the service.
+refused if this node has data that no other replica has, unless --discard names the service. That
+includes the unreleased volumes of a removed service.
 
 With --wipe, the command also works while the daemon is stopped, to clean up a node that was removed
 or to dissolve the cluster. It then notifies no other member. Unless the node was removed, it is

@@ -98,7 +98,7 @@ func New(cfg Config) *Backend {
 		Cluster: cfg.Member, Local: cfg.Services, Commits: commits, Peers: others, Replicas: b.Replicas,
 		Reporter: b.Reporter, Member: cfg.Member, Mesh: cfg.Member.Mesh(), Raft: cfg.Member.Group(), Sites: cfg.Sites,
 		Alerts: cfg.Alerts, ActiveAlarms: cfg.Alarms, End: cfg.End, RequestRecovery: cfg.Dir.OrderRecover}}
-	b.Members = &members.Handlers{Deps: members.Deps{Self: self, RootCert: cfg.Dir.PKI.CAs[0], Cluster: cfg.Member, News: cfg.News,
+	b.Members = &members.Handlers{Deps: members.Deps{Self: self, StateDir: cfg.Dir.Path, RootCert: cfg.Dir.PKI.CAs[0], Cluster: cfg.Member, News: cfg.News,
 		Commits: commits, Peers: others, Replicas: b.Replicas, Points: points, Reporter: b.Reporter, Preflight: b.Preflight,
 		Verifier: b.Verifier, Services: b.Services, Member: cfg.Member, Mesh: cfg.Member.Mesh(),
 		Raft: cfg.Member.Group(), End: cfg.End}}

@@ -21,6 +21,7 @@ import (
 // Deps is what this package needs from the rest of the daemon.
 type Deps struct {
 	Self     string // the name of this node
+	StateDir string
 	RootCert *x509.Certificate
 	Cluster  snapshot.Source
 	News     snapshot.News

@@ -1,6 +1,9 @@
 package members
 
 import (
+	"errors"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -8,6 +11,7 @@ import (
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/daemontest"
+	"github.com/hanode/hanode/internal/daemon/disks"
 )
 
 // refusesToLoseB has the cases in which b can be neither removed nor replaced.
@@ -69,6 +73,19 @@ func TestLeavingTheCluster(t *testing.T) {
 	when("needed for the quorum", func(r *rig) { r.Down("w") }, "error(refused)", noEffect)
 	when("no standby", func(r *rig) { r.SetInSync("db", "a") }, "error(refused)", "hanode leave --force", noEffect)
 	when("newest replica", func(r *rig) { r.behind = "b" }, "error(refused)", "data is at risk", noEffect)
+	unreleased := func(inSync ...string) func(*rig) {
+		return func(r *rig) {
+			r.SetInSync("db", inSync...)
+			r.ApplySpec("cluster {}")
+			r.h.StateDir = t.TempDir()
+			file := r.h.StateDir + "/volumes/db.json"
+			if err := errors.Join(os.Mkdir(filepath.Dir(file), 0o700), disks.Write(file, disks.Kept{Had: map[string]disks.Place{"data": {}}})); err != nil {
+				t.Error(err)
+			}
+		}
+	}
+	when("newest replica of a deleted service", unreleased("a"), "error(refused)", "hanode volume release db/data", "--discard db", noEffect)
+	when("one of two replicas of a deleted service", unreleased("a", "b"), "a was removed")
 	when("verification fails", failing("Verify"), "error(failed) injected", nothingLogged)
 	when("drain times out", stillActive, "error(timeout)", "Undrain:true", "!MemberRemove:", "!End(")
 	when("drain of a drained node times out", func(r *rig) {

@@ -3,6 +3,8 @@ package members
 import (
 	"context"
 	"fmt"
+	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -10,6 +12,7 @@ import (
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/admit"
+	"github.com/hanode/hanode/internal/daemon/disks"
 	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/status"
 	"github.com/hanode/hanode/replication/loss"
@@ -40,6 +43,15 @@ func (b *Handlers) assessRemoval(ctx context.Context, what, name string) removal
 		r.Remedies = append(r.Remedies, fmt.Sprintf("let an excluded node of %s reach %s again", service, name))
 	}
 	return r
+}
+
+// assessUnreleased adds this node's volumes of deleted services. They can be released only while it is a member.
+func (b *Handlers) assessUnreleased(r *removal) {
+	st := b.Cluster.Snapshot().State()
+	for i := range st.Gone {
+		k, _ := disks.Read(filepath.Join(b.StateDir, "volumes", st.Gone[i].Name+".json")) // it may never have had a volume here
+		r.AssessUnreleased(st, b.Self, st.Gone[i].Name, slices.Sorted(maps.Keys(k.Had)))
+	}
 }
 
 // stranded warns when the member is the only in-sync replica of a service. The cluster never starts

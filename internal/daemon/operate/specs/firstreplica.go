@@ -91,7 +91,7 @@ func guardFirstReplicas(g *inventory.Guard, st *state.State, next *cluster.Spec,
 		if g.Answers = append(g.Answers, answer); answer.Safe() {
 			continue
 		}
-		candidates := slices.Concat(is.Nodes, lastInSync(st, is.Name))
+		candidates := slices.Concat(is.Nodes, inventory.LastInSync(st, is.Name))
 		if best := slices.IndexFunc(candidates, func(node string) bool { return assess(node).Safe() }); best >= 0 {
 			remedy := preflight.StartOn(st, is.Name, candidates[best], active)
 			if active && slices.ContainsFunc(all, func(s loss.Stored) bool { return s.Node == first && s.Distrusted != "" }) { // they may be the latest
@@ -108,7 +108,7 @@ func unreported(st *state.State, is *cluster.ServiceSpec, all []loss.Stored, fir
 	described := func(node string) bool {
 		return slices.ContainsFunc(all, func(s loss.Stored) bool { return s.Node == node })
 	}
-	inSync := lastInSync(st, is.Name)
+	inSync := inventory.LastInSync(st, is.Name)
 	if slices.Contains(inSync, first) || slices.ContainsFunc(inSync, described) && described(first) {
 		return nil
 	}
@@ -116,18 +116,4 @@ func unreported(st *state.State, is *cluster.ServiceSpec, all []loss.Stored, fir
 		out = append(out, loss.Stored{Replica: loss.Replica{Node: node, Why: "it was in sync when the service was removed, and " + first + " was not"}})
 	}
 	return out
-}
-
-// lastInSync names the members that had every acknowledged write of a service when it was deleted.
-func lastInSync(st *state.State, service string) (nodes []string) {
-	for i := range st.Gone {
-		if l := &st.Gone[i].Lock; st.Gone[i].Name == service && l.Data && st.Gone[i].Files > 0 {
-			for _, n := range l.InSync.List() {
-				if m := st.Member(n); m != nil && !m.Removed && (!l.Sticky || n == l.Holder.Node) {
-					nodes = append(nodes, m.Name)
-				}
-			}
-		}
-	}
-	return nodes
 }

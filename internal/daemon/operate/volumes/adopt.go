@@ -19,6 +19,7 @@ import (
 	"github.com/hanode/hanode/internal/base/boottime"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/disks"
+	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/status"
 	"github.com/hanode/hanode/replication/image"
 	"github.com/hanode/hanode/replication/journal"
@@ -252,6 +253,10 @@ func (b *Handlers) releaseVolume(ctx context.Context, r api.VolumeRequest, p api
 	}
 	out := &api.VolumeAnswer{Action: r.Action, Service: r.Service, Plan: r.Plan}
 	out.Text = append(out.Text, fmt.Sprintf("the files of %s on %s become the plain directory %s; no data is copied, and other nodes keep their replicas", name, self, to))
+	if current := inventory.LastInSync(b.Cluster.Snapshot().State(), r.Service); len(current) > 0 && !slices.Contains(current, self) {
+		out.Text = append(out.Text, fmt.Sprintf("warning: this replica may be missing acknowledged writes, because %s was not in sync when %s was removed. Use the files on %s instead",
+			self, r.Service, strings.Join(current, " or ")))
+	}
 	if at.Removed && served != "" { // otherwise finish examines it
 		data, _ := b.DataID(at.Backing) // without it, no state is found
 		warnIfDistrusted(out, server.WhyDistrusted(ctx, data, disks.FirstBacking(&d.Spec), []cluster.VolumeSpec{{Name: r.Volume, Backing: at.Backing}}))

@@ -82,6 +82,9 @@ func TestRelease(t *testing.T) {
 	try("released", r, `file=data/f | !kept | !Text > Text | log`)
 	try("changed from outside", r, `Text~warning: this replica*replaced with a copy | file=data/f | log`,
 		stored(journal.State{Whole: true, Stamped: []string{"data"}}))
+	deleted := func(inSync ...string) Step { return All(db(files), onB, InSync("db", inSync...), Spec("cluster {}")) }
+	try("out of sync when it was deleted", request{Order: Plan, Volume: "data"}, `Text~warning: this replica may be missing*files on b instead`, deleted("b"))
+	try("in sync when it was deleted", r, `!Text~warning | log`, deleted("a", "b"))
 	removed := at
 	removed.Removed = true
 	try("changed after its removal", r, `Text~warning: this replica | log`, db(logs), write("logs.back/tree/f", ""),
