@@ -52,6 +52,7 @@ func (b *Checker) Validate(ctx context.Context, r api.ValidateRequest) (*api.Val
 	b.checkArchives(out, now, next)
 	out.Warnings = append(out.Warnings, disksOutsideRewind(next, now, env.Name)...)
 	out.Warnings = append(out.Warnings, undetectedHangs(next, now, env.Name)...)
+	out.Warnings = append(out.Warnings, answeredChecks(ctx, next, now, env.Name)...)
 	report := <-agents
 	out.Problems, out.Warnings = slices.Concat(out.Problems, report.problems, <-active), append(out.Warnings, report.warnings...)
 	for _, p := range doubtful {
