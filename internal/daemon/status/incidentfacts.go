@@ -32,7 +32,7 @@ func operationsAfter(log *state.State, event uint64, now time.Time) (out []incid
 			op.Global = true
 		case slices.Contains([]string{"move-requested", "rewind-requested", "avoid", "check-pause", "check-resume", "site-leaving", "site-taken"}, e.Kind),
 			family == "service" && e.Kind != "service-hold", family == "volume":
-			op.Services = []string{e.Object}
+			op.Services, op.Disruptive = []string{e.Object}, e.Kind == "rewind-requested"
 		default:
 			continue
 		}

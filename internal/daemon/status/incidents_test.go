@@ -17,6 +17,14 @@ func TestADrainAndItsEndNameTheMember(t *testing.T) {
 	}
 }
 
+func TestARewindIsAPossibleCauseOfAFailure(t *testing.T) {
+	log := new(state.State)
+	log.Events = []state.Event{{ID: 1, Kind: "rewind-requested", Object: "db"}, {ID: 2, Kind: "check-pause", Object: "db"}}
+	if ops := operationsAfter(log, 0, time.UnixMilli(0)); len(ops) != 2 || !ops[0].Disruptive || ops[1].Disruptive {
+		t.Errorf("got %+v, want a disruptive and a harmless operation", ops)
+	}
+}
+
 func TestTheStatusListsAnIncidentOfOtherNodesOnce(t *testing.T) {
 	recordedBy := func(node string) *api.Status {
 		in := api.Incident{ID: "i1", Object: "d", Began: api.At(time.Unix(1000, 0)), RecordedBy: []string{node}}

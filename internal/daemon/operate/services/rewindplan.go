@@ -18,6 +18,7 @@ import (
 	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/daemon/restorepoints"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
+	"github.com/hanode/hanode/internal/daemon/status"
 	"github.com/hanode/hanode/replication/archive"
 	"github.com/hanode/hanode/replication/delta"
 	"github.com/hanode/hanode/replication/loss"
@@ -277,6 +278,10 @@ func (b *Handlers) completeRewindPlan(ctx context.Context, p *api.Plan, request 
 	if spaceShortage(s.spec, r, inv, true) != "" {
 		p.Warnings = append(p.Warnings, "the archives may not have the disk space to record the result. They then pause, or delete their "+
 			"oldest restore points, which may include this one. To keep an earlier point for a second attempt, first mount it with hanode rewind open")
+	}
+	if version := status.ChangedSince(b.Cluster.Snapshot().State(), service, r.Point.Time.Time); version != 0 {
+		p.Warnings = append(p.Warnings, fmt.Sprintf("the processes of %s have changed in the spec since the restore point, and a rewind does not change the spec. "+
+			"%[1]s does not start if it needs a file that the rewind removes. To compare, run hanode spec show %d", service, version))
 	}
 	p.Order = fmt.Sprintf("rewind of %s to %s, from the archive on %s", service, point, node)
 	step := func(who, format string, args ...any) {

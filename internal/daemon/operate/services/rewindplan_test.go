@@ -47,6 +47,16 @@ func TestARewindChoosesAnArchive(t *testing.T) {
 	r, notHere := rewindTo(Plan, "good"), Fail("recorder resolve")
 	notOnB := FailWith("b rewind", api.Errorf(api.CodeNotFound, "b has no such point"))
 	try("the active node first", r, `Plan.Rewind.Point.Node=a | !b`, Spec(Block("db", "b a", Volume, "rewind {}")))
+	changed := func(ago time.Duration) Step {
+		return All(db(Volume, "rewind {}", `process "second" { start = ["/bin/true"] }`), Edit(func(st *state.State) {
+			for i := range st.Specs {
+				st.Specs[i].At = Epoch.Add(-3 * time.Hour).UnixMilli()
+			}
+			st.Spec.At = Epoch.Add(-ago).UnixMilli()
+		}))
+	}
+	try("the spec has changed since", r, `Plan.Warnings~a rewind does not change the spec`, changed(time.Minute))
+	try("the spec had changed before", r, `Plan.Rewind.Point.Node=a | !Plan.Warnings~spec`, changed(2*time.Hour))
 	try("then another", r, `b.Local | Plan.Warnings=db moves from a to b`, notHere)
 	try("an undamaged archive first", r, `Plan.Rewind.Point.Node=b | Plan.Warnings~a: its archive is damaged`,
 		EditRecorder(func(r *RecorderResponse) { r.Status.NeedsRepair = true }))

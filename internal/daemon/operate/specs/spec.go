@@ -23,7 +23,9 @@ func (b *Handlers) Spec(_ context.Context, n uint64) (*api.SpecText, error) {
 			out = &api.SpecText{Version: v.N, At: api.Stamp(v.At), By: v.Who, Reason: v.Reason, Text: string(v.Source)}
 		}
 	}
-	if out == nil {
+	if out == nil && n == 0 {
+		return nil, api.Errorf(api.CodeNotFound, "no spec has been applied yet; start with an empty file, or with hanode spec example")
+	} else if out == nil {
 		return nil, api.Errorf(api.CodeNotFound, "there is no spec version %d; hanode spec log lists the available versions", n)
 	}
 	return out, nil

@@ -44,7 +44,7 @@ func imageCommand(sv *cluster.ServiceSpec, volume string, set *api.AsideSet) str
 func afterList(sv *cluster.ServiceSpec, volume string, set *api.AsideSet) []string {
 	next := []string{setCommand("diff", sv.Name, volume, set.Set)}
 	if !isImage(sv, volume) {
-		return append(next, setCommand("merge", sv.Name, volume, set.Set)+" --plan")
+		return append(next, setCommand("merge", sv.Name, volume, set.Set)+" --plan", setCommand("discard", sv.Name, volume, set.Set))
 	}
 	if command := imageCommand(sv, volume, set); command != "" {
 		return append(next, command)

@@ -24,7 +24,7 @@ func TestTheAdviceForASetOfAnImageCanBeFollowed(t *testing.T) {
 		next    []string
 		remedy  []string
 	}{
-		"the default layout":    {volumes{{Name: "data"}}, api.AsideSet{Omitted: 1}, []string{diff, merge}, nil},
+		"the default layout":    {volumes{{Name: "data"}}, api.AsideSet{Omitted: 1}, []string{diff, merge, discard}, nil},
 		"the image was saved":   {volumes{image}, api.AsideSet{KeptBytes: 4096}, []string{diff, restore}, []string{restore}},
 		"the image was omitted": {volumes{image}, api.AsideSet{Omitted: 1}, []string{diff, discard}, []string{discard}},
 		"the set is unknown":    {volumes{image}, api.AsideSet{}, []string{diff}, []string{diff, restore, discard}},

@@ -221,6 +221,9 @@ func tellMerge(out *api.VolumeAnswer, res *bring.Result, opt *bring.Options, vol
 		warn(fmt.Sprintf("Database files appear in %s. A database is corrupted if its files are mixed from both sides or changed while it is running. "+
 			"These files are skipped unless you name them or pass --databases.", api.Counted(int64(databases), "change")))
 	}
+	if count[merge.TakeTheirs] > 0 && opt.Plan {
+		warn("The service keeps running during a merge. Do not take their version of a file that a program keeps open, such as the disk of a virtual machine or an iSCSI LUN.")
+	}
 	switch {
 	case count[merge.Open] > 0:
 		out.Next = append(out.Next, "hanode volume divergent merge "+words+" --policy newer|ours|theirs|both", "or for one file: --ours FILE, --theirs FILE, --both FILE")

@@ -101,6 +101,7 @@ func TestTheReportOfAMerge(t *testing.T) {
 	try("collisions come first", result(clean, clean, open), `Text~3 changes: 2 merged*1 unresolved | Next~--policy
 		Merged.Changes.Verdict=open > Merged.Changes.Verdict=merge | Merged.Warnings~Database files appear in 1 change
 		Merged.Changes.Ours.Changed | !Merged.Changes.Theirs | Merged.Beside=f.theirs`)
+	try("a file is replaced", result(&merge.Change{Verdict: merge.TakeTheirs}), `Merged.Warnings~keeps open`)
 	try("too long", result(slices.Repeat([]*merge.Change{clean}, mergeListed+2)...), `Merged.More=2`)
 }
 
