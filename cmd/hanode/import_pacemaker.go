@@ -134,7 +134,7 @@ func (e *env) readPacemakerFiles(ctx context.Context, files []string, in *pacema
 		case cib.IsXML(text):
 			in.CIB, err = cib.Read(text)
 		default:
-			in.CIB, err = crm.Read(ctx, text)
+			in.CIB, err = readCRM(ctx, text)
 		}
 		if ctx.Err() != nil {
 			return errImportInterrupted

@@ -1,69 +1,18 @@
-// Package crm reads the output of "crm configure show". The installed crmsh translates it to a CIB in a temporary directory, so no cluster is
-// contacted. Errors never quote the file or crmsh's messages, which contain passwords.
+// Package crm prepares the text of "crm configure" for crmsh, and reads crmsh's translation to a CIB. The caller runs crmsh. Errors never quote
+// the file or crmsh's messages, which contain passwords.
 package crm
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"maps"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
-	"time"
 
 	"github.com/hanode/hanode/internal/admin/import/cib"
 	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
-
-// ErrNotInstalled means that crmsh is missing.
-var ErrNotInstalled = errors.New("it is the text of crm configure show, which only crmsh can read, and crmsh is not installed")
-
-// Timeout limits one run of crmsh.
-const Timeout = 2 * time.Minute
-
-// statement is one command of the text, with its continuation lines.
-type statement struct {
-	line  int
-	words []string
-	lines []string // without their backslashes
-}
-
-// id returns the ID that the statement defines, or else its keyword.
-func (s statement) id() string {
-	if len(s.words) < 2 || strings.Contains(s.words[1], "=") || slices.Contains([]string{"property", "rsc_defaults", "op_defaults", "fencing_topology", "xml"}, s.words[0]) {
-		return s.words[0]
-	}
-	return s.words[1]
-}
-
-func statements(text []byte) (out []statement) {
-	continued := false
-	for i, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text)), "\n") {
-		line = strings.TrimSpace(line)
-		rest, continues := strings.CutSuffix(line, `\`)
-		switch words := strings.Fields(rest); {
-		case continued:
-			last := &out[len(out)-1]
-			last.words, last.lines = append(last.words, words...), append(last.lines, rest)
-		case len(words) == 0 || line[0] == '#':
-			continue
-		default:
-			out = append(out, statement{i + 1, words, []string{rest}})
-		}
-		continued = continues
-	}
-	return out
-}
-
-// IsConfig reports whether a decoded file has a statement that only crmsh uses.
-func IsConfig(text []byte) bool {
-	return slices.ContainsFunc(statements(text), func(s statement) bool { return s.words[0] == "primitive" && len(s.words) > 2 })
-}
 
 var (
 	keywords = strings.Fields(`node primitive monitor group clone ms master bundle rsc_template location colocation collocation order rsc_ticket property
@@ -72,12 +21,16 @@ var (
 	plainAgent   = lazyregexp.New(`^[A-Za-z0-9_.:/@+-]+$`)
 	xmlAgent     = lazyregexp.New(`\b(?:class|provider|type)\s*=\s*(?:"([^"]*)"|'([^']*)')`)
 	escapedTwice = lazyregexp.New(`&amp;#\d+;`)
-	unnamedSet   = lazyregexp.New(`^[a-z][a-z_-]*=`)
+	setting      = lazyregexp.New(`^[\w-]+=`)
+	defaultSet   = lazyregexp.New(`^(?:\$id="?)?(?:cib-bootstrap|rsc|op)-options[":]?$`)
 	word         = lazyregexp.New(`[\pL\pN_.-]+`)
 )
 
 // check refuses what crmsh would misuse: it passes the names of agents to a shell, and runs those agents for their metadata.
 func (s statement) check() error {
+	if s.problem != "" {
+		return fmt.Errorf("line %d %s", s.line, s.problem)
+	}
 	var agents []string
 	switch s.words[0] {
 	case "primitive", "rsc_template":
@@ -91,7 +44,7 @@ func (s statement) check() error {
 		}
 	default:
 		if !slices.Contains(keywords, s.words[0]) {
-			return fmt.Errorf("line %d is not a statement of crm configure show. Remove prompts and commands, and end each continued line with a backslash", s.line)
+			return fmt.Errorf("line %d is not a statement of crm configure show. Remove other commands and their output, and end each continued line with a backslash", s.line)
 		}
 	}
 	for _, agent := range agents {
@@ -102,58 +55,28 @@ func (s statement) check() error {
 	return nil
 }
 
-// Version 2 of the schema has the syntax of both old and current clusters. The result is not validated against it.
-const emptyCIB = `<cib validate-with="pacemaker-2.10" epoch="1" num_updates="0" admin_epoch="0">
-<configuration><crm_config/><nodes/><resources/><constraints/></configuration><status/></cib>`
+// Config is a text that is safe to pass to crmsh.
+type Config struct {
+	text []byte
+	all  []statement
+}
 
-const script = "options check-frequency never\nconfigure\nload replace config.crm\nsave xml result.xml\nrefresh\n"
-
-// Read translates a decoded file. Each element has the line number of its statement.
-func Read(ctx context.Context, text []byte) (*cib.Element, error) {
-	all := statements(text)
-	for _, s := range all {
+// Parse checks a decoded file.
+func Parse(text []byte) (*Config, error) {
+	c := &Config{text, statements(text)}
+	for _, s := range c.all {
 		if err := s.check(); err != nil {
 			return nil, err
 		}
 	}
-	program, err := exec.LookPath("crm")
-	if err != nil {
-		if program, err = exec.LookPath("/usr/sbin/crm"); err != nil {
-			return nil, ErrNotInstalled
-		}
-	}
-	dir, err := os.MkdirTemp("", "hanode-import-")
-	if err != nil {
-		return nil, err
-	}
-	defer os.RemoveAll(dir)
-	for name, content := range map[string]string{"cib.xml": emptyCIB, "config.crm": normalized(all), "script": script} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
-			return nil, err
-		}
-	}
-	limited, cancel := context.WithTimeout(ctx, Timeout)
-	defer cancel()
-	cmd := exec.CommandContext(limited, program, "--force", "--display=plain", "--file=script")
-	cmd.Dir, cmd.Env = dir, []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C.UTF-8", "HOME=" + dir, "CIB_file=" + filepath.Join(dir, "cib.xml")}
-	cmd.SysProcAttr, cmd.WaitDelay = &syscall.SysProcAttr{Setpgid: true}, time.Second
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	output, err := cmd.CombinedOutput()
-	switch {
-	case ctx.Err() != nil:
-		return nil, ctx.Err()
-	case limited.Err() != nil:
-		return nil, fmt.Errorf("crmsh has not translated it within %v", Timeout)
-	case err != nil:
-		return nil, rejection(all, string(output))
-	}
-	xml, err := os.ReadFile(filepath.Join(dir, "result.xml"))
-	if err != nil {
-		return nil, rejection(all, string(output))
-	}
+	return c, nil
+}
+
+// Read parses the XML that crmsh has made of c.String(). Each element has the line number of its statement.
+func (c *Config) Read(xml []byte) (*cib.Element, error) {
 	// crmsh escapes characters outside ASCII twice.
 	xml = []byte(escapedTwice.ReplaceAllStringFunc(string(xml), func(escaped string) string {
-		if once := "&" + strings.TrimPrefix(escaped, "&amp;"); !bytes.Contains(text, []byte(once)) {
+		if once := "&" + strings.TrimPrefix(escaped, "&amp;"); !bytes.Contains(c.text, []byte(once)) {
 			return once
 		}
 		return escaped
@@ -162,31 +85,39 @@ func Read(ctx context.Context, text []byte) (*cib.Element, error) {
 	if err != nil {
 		return nil, fmt.Errorf("in its translation by crmsh: %w", err)
 	}
-	return root, numberLines(root, all)
+	return root, numberLines(root, c.all)
 }
 
-// normalized writes each statement on one line. It joins the settings that were typed as several statements, which crmsh rejects in a file.
-func normalized(all []statement) string {
+// String writes each statement on one line. It joins the settings that were typed as several statements, which crmsh rejects in a file. The
+// last value of a setting applies, as in a session.
+func (c *Config) String() string {
 	var text strings.Builder
-	settings := map[string][]string{}
-	for _, s := range all {
-		line, keyword := strings.Join(s.lines, " "), s.words[0]
-		if len(s.words) > 1 && slices.Contains([]string{"property", "rsc_defaults", "op_defaults"}, keyword) && unnamedSet.MatchString(s.words[1]) {
-			settings[keyword] = append(settings[keyword], strings.TrimPrefix(line, keyword))
-		} else {
-			text.WriteString(line + "\n")
+	settings := map[string]map[string]string{"property": {}, "rsc_defaults": {}, "op_defaults": {}}
+	for _, s := range c.all {
+		set, pairs := settings[s.words[0]], s.words[1:]
+		if len(pairs) > 0 && defaultSet.MatchString(pairs[0]) {
+			pairs = pairs[1:]
+		}
+		if set == nil || slices.ContainsFunc(pairs, func(w string) bool { return !setting.MatchString(w) }) {
+			text.WriteString(strings.Join(s.sortedWords(), " ") + "\n")
+			continue
+		}
+		for _, pair := range pairs {
+			set[strings.Split(pair, "=")[0]] = pair
 		}
 	}
 	for _, keyword := range slices.Sorted(maps.Keys(settings)) {
-		text.WriteString(keyword + " " + strings.Join(settings[keyword], " ") + "\n")
+		if pairs := slices.Sorted(maps.Values(settings[keyword])); len(pairs) > 0 {
+			text.WriteString(keyword + " " + strings.Join(pairs, " ") + "\n")
+		}
 	}
 	return text.String()
 }
 
-// rejection names the first statement that an error of crmsh mentions.
-func rejection(all []statement, output string) error {
+// Rejection names the first statement that an error of crmsh mentions.
+func (c *Config) Rejection(output string) error {
 	byID := map[string]statement{}
-	for _, s := range all {
+	for _, s := range slices.Backward(c.all) {
 		byID[s.id()] = s
 	}
 	for line := range strings.Lines(output) {

@@ -1,9 +1,6 @@
 package crm
 
 import (
-	"context"
-	"errors"
-	"os"
 	"strings"
 	"testing"
 
@@ -22,18 +19,27 @@ property stonith-enabled=false
 property expected-quorum-votes=2
 `
 
-func read(t *testing.T, text string) (*cib.Element, error) {
+// translation has the elements that crmsh makes of sample.
+const translation = `<cib><configuration>
+<crm_config><cluster_property_set id="cib-bootstrap-options"><nvpair name="stonith-enabled" value="false"/></cluster_property_set></crm_config>
+<nodes><node uname="a" id="1"/><node uname="b" id="8a-1"/></nodes>
+<resources><primitive id="web" class="lsb" type="web"/>
+<master id="ms-data"><meta_attributes><nvpair name="notify" value="true"/></meta_attributes>
+<primitive id="data" class="ocf" provider="linbit" type="drbd"><instance_attributes><nvpair name="drbd_resource" value="donn&amp;#233;es"/></instance_attributes></primitive>
+</master></resources>
+<constraints><rsc_colocation id="together"/></constraints></configuration></cib>`
+
+func parse(t *testing.T, text string) *Config {
 	t.Helper()
-	root, err := Read(t.Context(), []byte(text))
-	if errors.Is(err, ErrNotInstalled) {
-		t.Skip("needs crmsh")
+	c, err := Parse([]byte(text))
+	if err != nil || !IsConfig([]byte(text)) {
+		t.Fatalf("%s: it is not recognized: %v", text, err)
 	}
-	return root, err
+	return c
 }
 
 func TestElementsHaveTheLinesOfTheirStatements(t *testing.T) {
-	t.Setenv("CIB_shadow", "other") // it must not reach crmsh
-	root, err := read(t, strings.ReplaceAll(sample, "\n", " \r\n"))
+	root, err := parse(t, strings.ReplaceAll(sample, "\n", " \r\n")).Read([]byte(translation))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,33 +58,68 @@ func TestElementsHaveTheLinesOfTheirStatements(t *testing.T) {
 	}
 }
 
-func TestBadTextIsRefusedWithoutQuotingOrRunningIt(t *testing.T) {
-	marker := t.TempDir() + "/ran"
-	for text, want := range map[string]string{
-		"primitive x ocf:a:b;touch${IFS}" + marker + " params a=1":                              "line 11: the agent's name",
-		"primitive x \\\n lsb:../../bin/true":                                                   "line 11: the agent's name",
-		`xml <primitive id="x" class="lsb" type="$(touch ` + marker + `)"/>`:                    "line 11: the agent's name",
-		"group g web undefined meta a=1":                                                        "line 11: member 2",
-		"crm(live)configure# primitive x ocf:a:b params password=SECRET":                        "line 11 is not a statement",
-		"primitive x ocf:heartbeat:Dummy params password=SECRET op monitor interval=1 op op op": "line 11: crmsh rejects",
-		`primitive x ocf:heartbeat:Dummy params password="SECRET`:                               "quotation mark",
+func TestPastedTextMeansTheSame(t *testing.T) {
+	const x, property = `primitive x Dummy params state="a  b"`, "property a=1"
+	const want = x + " op monitor interval=5 depth=0\nproperty a=1\n"
+	const op = " op monitor interval=5 depth=0\n"
+	for name, text := range map[string]string{
+		"crmsh's prompt":        "[root@a ~]# crm\ncrm(live)# configure\ncrm(live/a)configure# " + x + op + "WARNING: x: short timeout\ncrm(live)configure# " + property + "\ncrm(live)configure# commit\nbye",
+		"a shell's prompt":      "root@a:~# crm configure " + x + " \\\n>" + op + "a:~ # crm configure " + property,
+		"a script":              "#!/bin/sh\n# crm is needed\ncrm configure " + x + op + "$ sudo crm configure " + property,
+		"root's bare prompt":    "# crm configure " + x + op + "# crm configure " + property,
+		"the command of show":   "# crm configure show\n" + x + op + property,
+		"typographic quotes":    "primitive\u00a0x Dummy params state=”a  b″" + op + property,
+		"colors":                "\x1b[33m" + x + "\x1b(B\x1b[m" + op + property,
+		"a shadow CIB":          "crm(live)# cib new s\ncrm(s)# configure " + x + op + property + "\ncrm(s)# cib commit s",
+		"a changed setting":     x + op + "property cib-bootstrap-options: a=0\nproperty $id=\"cib-bootstrap-options\" a=2\n" + property,
+		"a comment":             x + op + property + " # it's b=2",
+		"lost backslashes":      "primitive x Dummy\n  params\tstate=\"a  b\"\n" + op + "property\n a=1",
+		"a stray backslash":     x + strings.TrimSuffix(op, "\n") + " \\\n" + property,
+		"depth before interval": x + " op monitor depth=0 interval=5\n" + property,
 	} {
-		if _, err := read(t, sample+text+"\n"); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "SECRET") {
-			t.Errorf("%s: got %v, want %q", text, err, want)
+		if got := parse(t, text).String(); got != want {
+			t.Errorf("%s: got\n%s", name, got)
 		}
 	}
-	if _, err := os.Stat(marker); err == nil {
-		t.Error("text from the file was run as a command")
+	if got := parse(t, "primitive x ocf::a:b").String(); got != "primitive x ocf:a:b\n" {
+		t.Errorf("the agent as crm_mon prints it: %s", got)
+	}
+	const quoted = `primitive x Dummy params state="“a” op monitor depth=0 interval=5"` + "\n"
+	if got := parse(t, quoted).String(); got != quoted {
+		t.Errorf("a value has changed: %s", got)
 	}
 }
 
-func TestACanceledTranslationLeavesNoFile(t *testing.T) {
-	tmp := t.TempDir()
-	t.Setenv("TMPDIR", tmp)
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	_, err := Read(ctx, []byte(sample))
-	if left, _ := os.ReadDir(tmp); len(left) > 0 || !errors.Is(err, context.Canceled) && !errors.Is(err, ErrNotInstalled) {
-		t.Errorf("got %v, and the files %v", err, left)
+func TestBadTextIsRefusedWithoutQuotingIt(t *testing.T) {
+	for text, want := range map[string]string{
+		"primitive x ocf:a:b;SECRET params a=1":                    "line 11: the agent's name",
+		"primitive x \\\n lsb:../../bin/true":                      "line 11: the agent's name",
+		`xml <primitive id="x" class="lsb" type="$(SECRET)"/>`:     "line 11: the agent's name",
+		"crm(live)configure# delete web":                           "line 11 is not a statement",
+		"# primitive x Dummy \\\n params a=SECRET":                 "line 12 is not a statement",
+		"property a=\x00":                                          "line 11 has a control",
+		"property a=1 \\\n # b=1 \\\n c=1":                         "line 11 has a comment",
+		"crm node standby a":                                       "line 11 is a command outside",
+		"crm(live)# node standby a":                                "line 11 is a command outside",
+		"crm configure primitive x Dummy params state=$SECRET":     "line 11 uses a variable",
+		"crm configure group g web && crm configure clone k g":     "line 11 uses a variable",
+		"# crm configure primitive x Dummy params password=SECRET": "line 11 can be a comment",
+	} {
+		if _, err := Parse([]byte(sample + text)); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "SECRET") {
+			t.Errorf("%s: got %v, want %q", text, err, want)
+		}
+	}
+}
+
+func TestWhatCrmshDropsOrRejectsIsNamed(t *testing.T) {
+	withGroup := strings.Replace(translation, "</resources>", `<group id="g"/></resources>`, 1)
+	for text, want := range map[string]string{"group g web undefined meta a=1": "line 11: member 2", "order o inf: web nothing": "line 11: crmsh has dropped"} {
+		if _, err := parse(t, sample+text).Read([]byte(withGroup)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", text, err, want)
+		}
+	}
+	err := parse(t, sample).Rejection("ERROR: lsb:web: got no meta-data\nERROR: syntax in primitive data password=SECRET\n")
+	if !strings.HasPrefix(err.Error(), "line 4: crmsh rejects") || strings.Contains(err.Error(), "SECRET") {
+		t.Errorf("got %v", err)
 	}
 }
