@@ -16,6 +16,7 @@ import (
 	"github.com/hanode/hanode/internal/admin/import/corosync"
 	"github.com/hanode/hanode/internal/admin/import/crm"
 	"github.com/hanode/hanode/internal/admin/import/drbd"
+	"github.com/hanode/hanode/internal/admin/import/exports"
 	"github.com/hanode/hanode/internal/admin/import/keepalived"
 	"github.com/hanode/hanode/internal/admin/import/pacemaker"
 	"github.com/hanode/hanode/internal/api"
@@ -25,13 +26,13 @@ import (
 func importPacemakerCmd(e *env) *cobra.Command {
 	var o importOptions
 	cmd := &cobra.Command{
-		Use:   "pacemaker CIB [COROSYNC-CONF] [DRBD-FILE...]",
+		Use:   "pacemaker CIB [COROSYNC-CONF] [DRBD-FILE...] [EXPORTS...]",
 		Short: "Convert or diagnose a Pacemaker and DRBD configuration",
 		Long: `Prints a spec for the resources of a Pacemaker cluster, and reports whether each setting was
 converted, converted with changes, not needed or not converted. CIB is the output of "pcs cluster
 cib" or "cibadmin --query", or - for stdin. If crmsh is installed, it can also be the output of
-"crm configure show". Add drbd.conf or DRBD's resource files if the cluster uses DRBD. The command
-changes nothing and does not need the daemon.
+"crm configure show". Add drbd.conf or DRBD's resource files if the cluster uses DRBD, and
+/etc/exports if it runs an NFS server. The command changes nothing and does not need the daemon.
 
 The spec's lease makes hanode wait for an unreachable node at least as long as Corosync does. Add
 corosync.conf, or the import assumes Corosync's default timeouts.
@@ -117,7 +118,7 @@ func untilCanceled[T any](ctx context.Context, work func() (T, error)) (none T, 
 	}
 }
 
-// readPacemakerFiles reads one CIB, at most one corosync.conf and any number of DRBD files, in any order.
+// readPacemakerFiles reads one CIB, at most one corosync.conf and any number of DRBD files and export tables, in any order.
 func (e *env) readPacemakerFiles(ctx context.Context, files []string, in *pacemaker.Input) error {
 	texts := map[string][]byte{}
 	for _, file := range files {
@@ -153,6 +154,8 @@ func (e *env) readPacemakerFiles(ctx context.Context, files []string, in *pacema
 		case file == in.File:
 		case corosync.IsConfig(string(text)) || filepath.Base(file) == "corosync.conf":
 			err = readCorosync(convert.Printable(file), string(text), in)
+		case exports.IsTable(file, string(text)):
+			err = readExports(convert.Printable(file), string(text), in)
 		default:
 			err = r.read(filepath.Dir(file), file, text)
 		}
@@ -170,6 +173,17 @@ func readCorosync(file, text string, in *pacemaker.Input) (err error) {
 	}
 	if in.Corosync, err = corosync.Read(file, text); err != nil {
 		return &api.Error{Code: api.CodeInvalid, What: "cannot read " + file + " as a Corosync configuration", Why: err.Error(), Do: "copy /etc/corosync/corosync.conf from a running node"}
+	}
+	return nil
+}
+
+func readExports(file, text string, in *pacemaker.Input) error {
+	entries, err := exports.Read(file, text)
+	if err != nil {
+		return &api.Error{Code: api.CodeInvalid, What: "cannot read " + file + " as a table of NFS exports", Why: err.Error(), Do: "compare the line with exports(5)"}
+	}
+	if in.Exports = append(in.Exports, entries...); len(in.Exports) > exports.MaxEntries {
+		return api.Errorf(api.CodeUsage, "cannot read %s: one import accepts at most %d exports", file, exports.MaxEntries)
 	}
 	return nil
 }

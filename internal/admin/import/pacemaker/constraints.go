@@ -29,7 +29,12 @@ type operand struct {
 // merges reports whether the relation puts both resources into one service.
 func (rel *relation) merges() bool {
 	single := func(r *resource) bool { return !slices.ContainsFunc(r.leaves, (*resource).everywhere) }
-	return !rel.order && rel.score == infinity && rel.unsupported == "" && !rel.standby && single(rel.first) && single(rel.then)
+	return rel.binds() && single(rel.first) && single(rel.then)
+}
+
+// binds reports whether then can run only on a node that runs first.
+func (rel *relation) binds() bool {
+	return !rel.order && rel.score == infinity && rel.unsupported == "" && !rel.standby
 }
 
 // resolve returns the resources that an ID in a constraint stands for. It can name a resource, a tag or a template.

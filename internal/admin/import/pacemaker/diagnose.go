@@ -110,7 +110,6 @@ func (c *converter) diagnoseDRBD(r *resource) {
 // diagnoseMount checks that a file system is tied to the promoted role of its DRBD resource.
 func (c *converter) diagnoseMount(fs *resource) {
 	var colocated, ordered bool
-	earlier := append(fs.earlier(), fs)
 	for _, rel := range c.relations {
 		if !c.spend(1) {
 			return
@@ -119,7 +118,7 @@ func (c *converter) diagnoseMount(fs *resource) {
 			continue
 		}
 		colocated = colocated || !rel.order && rel.then.leaves[0].service == fs.service
-		ordered = ordered || rel.order && slices.Contains(earlier, rel.then.leaves[0])
+		ordered = ordered || rel.order && fs.follows(rel.then.leaves[0])
 	}
 	clone := shellWord(cmp.Or(fs.replica.clone(), fs.replica).id)
 	if !colocated {

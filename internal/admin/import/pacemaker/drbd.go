@@ -8,6 +8,7 @@ import (
 	"github.com/hanode/hanode/internal/admin/import/convert"
 	"github.com/hanode/hanode/internal/admin/import/drbd"
 	"github.com/hanode/hanode/internal/admin/import/keepalived"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // drbdConfig is what DRBD's files say.
@@ -69,8 +70,8 @@ func (d *drbdConfig) volumeAt(device string) drbdVolume {
 	return d.devices[device]
 }
 
-// drbdName returns the parameter that names the DRBD resource. The agent drbddisk has numbered parameters.
-func (r *resource) drbdName() *element { return r.params.get("drbd_resource", "1") }
+// drbdName returns the parameter that names the DRBD resource.
+func (r *resource) drbdName() *element { return r.params["drbd_resource"] }
 
 func (c *converter) drbdSection(r *resource) *drbd.Statement {
 	return c.drbd.resources[r.drbdName().Get("value")]
@@ -193,6 +194,8 @@ func (c *converter) mode(r *resource, volume string) string {
 	return mode
 }
 
+var unfencePeer = lazyregexp.New(`^/\S*/crm-unfence-peer(\.9)?\.sh$`)
+
 // reportDRBD reports every statement. A section is reported through its options, unless all of it has one outcome.
 func (c *converter) reportDRBD(all []*drbd.Statement) {
 	for _, s := range all {
@@ -206,6 +209,8 @@ func (c *converter) reportDRBD(all []*drbd.Statement) {
 			continue
 		case s.Name() == "protocol":
 			f = fate{convert.NotNeeded, "a volume has one mode, and no volume takes it from this line"}
+		case s.Name() == "after-resync-target" && unfencePeer.MatchString(s.Arg(1)):
+			f = drbdOptions["unfence-peer"]
 		default:
 			f = cmp.Or(drbdOptions[s.Name()], missing("the import does not recognize this DRBD option"))
 		}

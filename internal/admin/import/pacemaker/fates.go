@@ -41,7 +41,7 @@ var otherElements = byName(map[string]fate{
 var properties = byName(map[string]fate{
 	"dc-version cluster-infrastructure have-watchdog last-lrm-refresh expected-quorum-votes": notNeeded("Pacemaker maintains this value for itself"),
 	"cluster-name": notNeeded("set the name with hanode init --cluster"),
-	`batch-limit migration-limit load-threshold node-action-limit cluster-delay dc-deadtime cluster-recheck-interval election-timeout shutdown-escalation
+	`batch-limit migration-limit load-threshold node-action-limit cluster-delay transition-idle-timeout dc-deadtime cluster-recheck-interval election-timeout shutdown-escalation
 	 join-integration-timeout join-finalization-timeout crmd-integration-timeout crmd-finalization-timeout transition-delay crmd-transition-delay
 	 pe-error-series-max pe-warn-series-max pe-input-series-max cluster-ipc-limit enable-startup-probes node-pending-timeout
 	 stop-orphan-resources stop-orphan-actions stop-removed-resources cancel-removed-actions remove-after-stop`: notNeeded("it tunes Pacemaker's own daemons"),
@@ -53,7 +53,7 @@ var properties = byName(map[string]fate{
 	"stonith-watchdog-timeout fencing-watchdog-timeout":                                                          missing("hanode does not use SBD. To arm a hardware watchdog, set watchdog in a node block"),
 	"placement-strategy":                missing("set capacity in the node blocks and load in the services"),
 	"enable-acl":                        notNeeded("hanode always checks the role of a user"),
-	"maintenance-mode":                  missing("maintenance is not part of the spec. Use hanode pause --all"),
+	"maintenance-mode":                  missing("maintenance is not part of the spec. End it before you run the steps, or Pacemaker stops nothing. In hanode, use hanode pause --all"),
 	"shutdown-lock shutdown-lock-limit": missing("a node hands over its services when it shuts down. Run hanode pause before a reboot to prevent that"),
 	"start-failure-is-fatal":            {convert.Otherwise, "a failed start counts toward restarts in on_failure, like any other failure"},
 	"no-quorum-policy":                  {convert.Otherwise, "a node without a quorum always stops its services when their leases expire"},

@@ -18,6 +18,7 @@ import (
 	"github.com/hanode/hanode/internal/admin/import/convert"
 	"github.com/hanode/hanode/internal/admin/import/corosync"
 	"github.com/hanode/hanode/internal/admin/import/drbd"
+	"github.com/hanode/hanode/internal/admin/import/exports"
 )
 
 // MaxResources is the number of primitives in one import.
@@ -29,6 +30,7 @@ type Input struct {
 	CIB      *cib.Element
 	DRBD     []*drbd.Statement // the top level of all files, with includes replaced by their content
 	Corosync corosync.Config
+	Exports  []exports.Entry
 	Names    map[string]string // member names by Pacemaker node name, where they differ from the default
 
 	// MaySwitchOn returns nil if the metadata of a fence agent permits action = "reboot". Without it, no agent does.
@@ -74,8 +76,9 @@ type converter struct {
 	fenced        map[*node]bool
 	serverOmitted map[kind]bool // the agents whose cloned server is redundant
 	nfsRoots      []*resource   // the cloned exports with fsid=0
-	nfsCount      int           // the services with NFS-Ganesha
-	targetCount   int           // the services with tgtd
+	exportTable   []*tableExport
+	nfsCount      int // the services with NFS-Ganesha
+	targetCount   int // the services with tgtd
 	steps         []Step
 	work          int // see spend
 }
@@ -97,6 +100,7 @@ func Import(in Input) (*Result, error) {
 	c.defaults = c.options("meta_attributes", c.config.Child("rsc_defaults"))
 	c.opDefaults = c.options("meta_attributes", c.config.Child("op_defaults"))
 	c.readDRBD(in.DRBD)
+	c.readExportTable(in.Exports)
 	c.readResources(c.config.Child("resources"), nil)
 	if len(c.primitives) > MaxResources {
 		return nil, fmt.Errorf("it has more than %d resources, which is the limit of one import", MaxResources)
@@ -106,12 +110,14 @@ func Import(in Input) (*Result, error) {
 	if c.work > maxWork {
 		return nil, errTooComplex
 	}
+	c.confineClones()
 	c.formServices()
 	c.fenceDevices()
 	for _, s := range c.services {
 		c.omitDisabled(s)
 		c.storage(s)
 		c.chooseServers(s)
+		s.attachRoutes()
 	}
 	c.relate()
 	c.locations()
@@ -133,6 +139,7 @@ func Import(in Input) (*Result, error) {
 	c.migrationSteps()
 	c.reportRest(in.CIB)
 	c.reportDRBD(in.DRBD)
+	c.reportExportTable()
 	r := &Result{Result: convert.Result{Spec: text, Told: convert.InOrder(c.told)}, Nodes: names(c.nodes), Findings: c.findings, Steps: c.steps}
 	slices.SortStableFunc(r.Findings, func(a, b convert.Finding) int {
 		return cmp.Or(cmp.Compare(a.At.File, b.At.File), cmp.Compare(a.At.Line, b.At.Line))
@@ -152,7 +159,13 @@ func (c *converter) spend(n int) bool {
 }
 
 func (c *converter) readNodes(given map[string]string) error {
-	for _, e := range c.config.Child("nodes").All("node") {
+	listed := c.config.Child("nodes").All("node")
+	if len(listed) == 0 { // the commands that set up a cluster do not name its nodes
+		for _, uname := range keys(given) {
+			listed = append(listed, &element{Name: "node", Line: 1, Attrs: []cib.Attr{{Name: "uname", Value: uname}}})
+		}
+	}
+	for _, e := range listed {
 		uname := e.Get("uname")
 		if kind := e.Get("type"); kind == "remote" || kind == "ping" {
 			c.tellAll(e, convert.Missing, "hanode has no equivalent of Pacemaker Remote or quorum-only nodes. Join the machine as a node or witness")
@@ -175,7 +188,7 @@ func (c *converter) readNodes(given map[string]string) error {
 		c.tell(e, convert.Carried, "node "+convert.Quote(n.name))
 	}
 	if len(c.nodes) == 0 {
-		return errors.New("it lists no cluster nodes")
+		return errors.New("it lists no cluster nodes. Name them with --nodes a=HOST,b=HOST")
 	}
 	for uname := range given {
 		if !slices.ContainsFunc(c.nodes, func(n *node) bool { return n.uname == uname }) {

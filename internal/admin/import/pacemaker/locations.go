@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/hanode/hanode/internal/admin/import/convert"
@@ -208,17 +209,22 @@ func (c *converter) pingCheck(rule *element, services []*service) bool {
 	if i < 0 {
 		return false
 	}
-	ping, unreachable := c.primitives[i], false
+	ping, unreachable, filler := c.primitives[i], false, "defined"
+	reachable, _ := strconv.Atoi(cmp.Or(ping.params.value("multiplier"), "1")) // the attribute while one host replies
+	if strings.EqualFold(rule.Get("boolean-op"), "or") {
+		filler = "not_defined"
+	}
 	for _, x := range rule.Children {
-		test := strings.TrimSpace(x.Get("operation") + " " + x.Get("value"))
-		zero := slices.Contains([]string{"lte 0", "lt 1", "eq 0"}, test)
-		if x.Name != "expression" || x.Get("attribute") != attribute || !zero && test != "not_defined" {
+		test := x.Get("operation")
+		n, err := strconv.Atoi(x.Get("value"))
+		zero := err == nil && (n <= 1 || x.Get("type") != "string") && (test == "eq" && n == 0 || test == "lte" && 0 <= n && n < reachable || test == "lt" && 0 < n && n <= reachable)
+		if x.Name != "expression" || x.Get("attribute") != attribute || !zero && test != filler {
 			return false
 		}
 		unreachable = unreachable || zero
 	}
 	hosts := strings.Fields(ping.params.value("host_list"))
-	if !unreachable || len(hosts) != 1 || len(rule.Children) > 1 && !strings.EqualFold(rule.Get("boolean-op"), "or") {
+	if !unreachable || len(hosts) != 1 {
 		return false
 	}
 	for _, s := range services {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hanode/hanode/internal/admin/import/cib"
 	"github.com/hanode/hanode/internal/admin/import/drbd"
+	"github.com/hanode/hanode/internal/admin/import/exports"
 )
 
 // pairs writes a set of name=value pairs.
@@ -63,8 +64,8 @@ var allFenced = stonith("f", "pcmk_host_list=a b c")
 
 // meaning is a configuration, and what its import must and must not print.
 type meaning struct {
-	name, property, resources, constraints, more, res string
-	want, not                                         []string // with runs of spaces reduced to one
+	name, property, resources, constraints, more, res, exports string
+	want, not                                                  []string // with runs of spaces reduced to one
 }
 
 func TestMeaning(t *testing.T) {
@@ -122,7 +123,11 @@ func requireMeanings(t *testing.T, cases []meaning) {
 	for _, tc := range cases {
 		t.Run(tc.name, func(t *testing.T) {
 			s := sample{tc.name, document(tc.property, tc.resources, tc.constraints, tc.more), tc.res}
-			got := "\n" + render(mustImport(t, parse(t, s.xml, s.res)))
+			in, err := parse(t, s.xml, s.res), error(nil)
+			if in.Exports, err = exports.Read("exports", tc.exports); err != nil {
+				t.Fatal(err)
+			}
+			got := "\n" + render(mustImport(t, in))
 			for strings.Contains(got, "  ") {
 				got = strings.ReplaceAll(got, "  ", " ")
 			}

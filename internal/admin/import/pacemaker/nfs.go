@@ -8,7 +8,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hanode/hanode/internal/admin/import/cib"
 	"github.com/hanode/hanode/internal/admin/import/convert"
+	"github.com/hanode/hanode/internal/admin/import/exports"
+	"github.com/hanode/hanode/internal/admin/import/keepalived"
 	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
@@ -33,6 +36,38 @@ var exportOptions = map[string][2]string{
 
 func (r *resource) isRootExport() bool {
 	return oneOf(r.params.value("fsid"), "0 root") || slices.Contains(strings.Split(r.params.value("options"), ","), "fsid=0")
+}
+
+// tableExport is an entry of /etc/exports, in the form of an exportfs resource.
+type tableExport struct {
+	exports.Entry
+	resource
+	users []*service
+}
+
+func (c *converter) readExportTable(entries []exports.Entry) {
+	for _, e := range entries {
+		params := options{}
+		for name, value := range map[string]string{"directory": e.Directory, "clientspec": e.Client, "options": e.Options} {
+			params[name] = &element{Attrs: []cib.Attr{{Name: "value", Value: value}}}
+		}
+		c.exportTable = append(c.exportTable, &tableExport{Entry: e, resource: resource{id: fmt.Sprintf("at %s:%d", e.File, e.Line), params: params}})
+	}
+}
+
+func (c *converter) reportExportTable() {
+	for _, e := range c.exportTable {
+		f := missing("its directory is on no file system of a service with NFS-Ganesha, so it is no longer exported")
+		switch i := slices.IndexFunc(e.users, func(s *service) bool { return s.filesystemOf(e.Directory) != nil }); {
+		case e.why != "":
+			f = missing(e.why)
+		case i >= 0:
+			f = fate{convert.Otherwise, "an export of NFS-Ganesha in service " + convert.Quote(e.users[i].name)}
+		case len(e.users) > 0:
+			f = ganeshaHasARoot
+		}
+		c.add(keepalived.Place{File: e.File, Line: e.Entry.Line}, f.kind, e.Directory+" "+e.Client, f.how)
+	}
 }
 
 // client is a CLIENT block. NFS-Ganesha uses the first that matches, and the kernel the one with the lowest rank.
@@ -119,7 +154,7 @@ func (c *converter) nfs(s *service, r *resource) {
 	} else if c.nfsCount > 1 {
 		listen = addresses[0]
 	}
-	exports, home := c.exports(s, r, config)
+	blocks, home := c.exports(s, r, config)
 	if r.why != "" {
 		return
 	}
@@ -128,7 +163,7 @@ func (c *converter) nfs(s *service, r *resource) {
 		core += " Bind_addr = " + listen.String() + ";"
 	}
 	commands := []string{"apt install nfs-ganesha-vfs", "systemctl disable --now nfs-ganesha nfs-ganesha-lock", "echo " + shellWord(core+" }") + " > " + config}
-	for _, line := range append([]string{fmt.Sprintf(`NFSv4 { Grace_Period = 15; Lease_Lifetime = 10; RecoveryRoot = "%s/.ganesha"; }`, home)}, exports...) {
+	for _, line := range append([]string{fmt.Sprintf(`NFSv4 { Grace_Period = 15; Lease_Lifetime = 10; RecoveryRoot = "%s/.ganesha"; }`, home)}, blocks...) {
 		commands = append(commands, "echo "+shellWord(line)+" >> "+config)
 	}
 	// The key hostname would also rename the host for the service's other programs.
@@ -150,10 +185,15 @@ func (c *converter) nfs(s *service, r *resource) {
 func (c *converter) exports(s *service, last *resource, config string) (lines []string, home string) {
 	all, root := slices.Concat(c.nfsRoots, ofKind(s.members, kindExport)), ""
 	clients := map[string][]client{}
+	for _, e := range c.exportTable {
+		if c.spend(len(s.members)) && (e.isRootExport() || s.filesystemOf(e.Directory) != nil) {
+			all, e.users = append(all, &e.resource), append(e.users, s)
+		}
+	}
 	var dirs []string
 	for _, e := range all {
 		dir := path.Clean(e.params.value("directory"))
-		fs := s.filesystemOf(dir)
+		fs := s.filesystemOf(s.unbound(dir))
 		if e.isRootExport() {
 			if root = dir; fs == nil {
 				continue // it only holds the mount points
@@ -161,7 +201,7 @@ func (c *converter) exports(s *service, last *resource, config string) (lines []
 		}
 		blocks := e.clients()
 		switch {
-		case !exportPath.MatchString(dir):
+		case !exportPath.MatchString(dir + s.unbound(dir)):
 			e.refuse("its directory has characters that the import cannot write to " + config)
 		case fs == nil:
 			e.refuse("its directory is on no file system of its service")
@@ -180,7 +220,7 @@ func (c *converter) exports(s *service, last *resource, config string) (lines []
 	if len(dirs) == 0 {
 		// A file system that only holds the kernel server's state is the last choice.
 		for _, fs := range ofKind(s.members, kindFilesystem) {
-			if home == "" || contains("/var/lib", home) {
+			if !fs.onlyExported && (home == "" || contains("/var/lib", home)) {
 				home = path.Clean(fs.params.value("directory"))
 			}
 		}
@@ -189,14 +229,14 @@ func (c *converter) exports(s *service, last *resource, config string) (lines []
 			return nil, ""
 		}
 		dirs = []string{home}
-		c.tell(last.element, convert.Missing, "its exports are in /etc/exports, which the import does not read. "+config+" admits no client until you add CLIENT blocks")
+		c.tell(last.element, convert.Missing, "the import has found no export, so "+config+" admits no client. Add /etc/exports to the command line")
 	}
 	for i, dir := range dirs {
 		pseudo := dir
 		if root != "" && contains(root, dir) {
 			pseudo = path.Join("/", strings.TrimPrefix(dir, path.Clean(root)))
 		}
-		lines = append(lines, fmt.Sprintf(`EXPORT { Export_Id = %d; Filesystem_Id = 1.1; Path = "%s"; Pseudo = "%s"; Access_Type = None; FSAL { Name = VFS; fsid_type = Major64; }`, i+1, dir, pseudo))
+		lines = append(lines, fmt.Sprintf(`EXPORT { Export_Id = %d; Filesystem_Id = 1.1; Path = "%s"; Pseudo = "%s"; Access_Type = None; FSAL { Name = VFS; fsid_type = Major64; }`, i+1, s.unbound(dir), pseudo))
 		slices.SortStableFunc(clients[dir], func(a, b client) int { return a.rank - b.rank })
 		for _, client := range clients[dir] {
 			lines = append(lines, client.block)

@@ -53,22 +53,46 @@ func (c *converter) process(s *service, r *resource) {
 	c.tell(r.element, f.kind, process+f.how)
 }
 
-// link converts the agent symlink to a pair of hooks. A link into a volume may outlast a failure, because the volume is fenced.
-func (c *converter) link(s *service, r *resource) {
+// needsNoFencing reports whether r only changes the node in a way that may outlast a failure. A link into a volume may, because the volume is
+// fenced. A clone may, because it is active on the other nodes anyway.
+func (r *resource) needsNoFencing() bool {
+	switch agent := r.provider + ":" + r.agent; {
+	case !r.everywhere():
+		return agent == "heartbeat:symlink" && r.service.filesystemOf(r.params.value("target")).isVolume()
+	case r.afterProcess, slices.ContainsFunc(keys(r.params), func(name string) bool {
+		return isSecret(name, r.params.value(name)) || r.params.value(name) == cibSecret
+	}):
+		return false
+	default:
+		return oneOf(agent, "heartbeat:symlink heartbeat:Route") || agent == "heartbeat:Filesystem" && oneOf(r.params.value("fstype"), "nfs nfs4 cifs tmpfs")
+	}
+}
+
+// hooks converts an agent to a pair of hooks.
+func (c *converter) hooks(s *service, r *resource) {
+	how := "the hooks of service " + convert.Quote(s.name)
 	argv := []string{"/usr/bin/env", "OCF_ROOT=/usr/lib/ocf"}
-	for _, name := range []string{"link", "target", "backup_suffix"} {
+	for _, name := range keys(r.params) {
 		argv = append(argv, "OCF_RESKEY_"+name+"="+r.params.value(name))
 	}
 	var hooks []string
 	for _, h := range [][2]string{{"before-start", "start"}, {"after-stop", "stop"}} {
-		hooks = append(hooks, fmt.Sprintf("hook %q {\nat = %q\nexec = %s\n}", s.label("hook", h[1]+"-"+r.id), h[0],
-			convert.QuoteList(append(argv, "/usr/lib/ocf/resource.d/heartbeat/symlink", h[1]))))
+		op := operation{meta: c.opDefaults}
+		for _, o := range c.operations(r) {
+			if o.Get("name") == h[1] {
+				op = o
+			}
+		}
+		limit := min(c.timeout(op, "the timeouts of hooks"), time.Hour)
+		hooks = append(hooks, fmt.Sprintf("hook %q {\nat = %q\nexec = %s\ntimeout = %s\n}", s.label("hook", h[1]+"-"+r.id), h[0],
+			convert.QuoteList(append(argv, fmt.Sprint("OCF_RESKEY_CRM_meta_timeout=", limit.Milliseconds()), "/usr/lib/ocf/resource.d/heartbeat/"+r.agent, h[1])), convert.Duration(limit)))
 	}
 	s.write(r, strings.Join(hooks, "\n\n"))
-	c.tell(r.element, convert.Otherwise, "hooks run the agent before the first process starts and after the last has stopped, so the link needs no power fencing")
-	c.carry(r, "the hooks of service "+convert.Quote(s.name), "link", "target", "backup_suffix")
-	c.parameterFates(r, nil)
-	c.skipOperations(r, "hooks are not monitored")
+	c.tell(r.element, convert.Otherwise, "hooks run the agent before the first process starts and after the last has stopped. It needs no power fencing, and is not monitored")
+	c.carry(r, how, keys(r.params)...)
+	for _, o := range c.operations(r) {
+		c.tellAll(o.element, convert.Otherwise, how+" take only the timeouts of start and stop")
+	}
 }
 
 // unit returns the systemd unit of a resource. systemd names the unit of an init script after the script, without the suffix .sh.

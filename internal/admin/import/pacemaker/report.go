@@ -151,10 +151,12 @@ func (c *converter) reportOption(e *element) {
 	case owner == nil:
 	case owner.Name == "node":
 		f = nodeAttributeFate(name, e.Get("value"))
-	case set == "instance_attributes" && oneOf(name, "target-role is-managed"):
+	case set == "instance_attributes" && oneOf(name, metaAsParameters):
 		f = notNeeded(unused)
 	case set == "instance_attributes" && oneOf(owner.Name, "template group clone master"):
 		f = fate{convert.NotNeeded, "no converted resource inherits this parameter"}
+	case owner.Name == "op" && oneOf(name, "depth OCF_CHECK_LEVEL") && e.Get("value") == "0":
+		f = notNeeded("it selects the default")
 	case set == "meta_attributes" && oneOf(owner.Name, "op op_defaults"):
 		f = operationOptions[name]
 	case set == "meta_attributes":

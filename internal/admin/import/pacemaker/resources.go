@@ -3,6 +3,7 @@ package pacemaker
 import (
 	"cmp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/hanode/hanode/internal/admin/import/convert"
@@ -18,20 +19,24 @@ type resource struct {
 	meta     options
 	params   options
 	template *element
+	confined bool // of a clone: Pacemaker runs one instance
 
 	// Of a primitive:
 	class, provider, agent string
 	kind                   kind
 	why                    string // why it cannot be converted
 	after                  []*resource
+	afterProcess           bool // a process of its service must start before it
 	service                *service
 	leader                 *resource         // see together
 	replica                *resource         // of a file system, LUN or volume group: the DRBD resource below it
 	usage                  usage             // of a DRBD resource or volume group
 	replicas               map[*node]bool    // of a DRBD resource; nil: unknown
 	addedParams            map[string]string // of a fence device whose agent is replaced
+	routes                 []string          // of an address
 	instead                fate              // of kindRedundant
 	name                   string            // of its block
+	onlyExported           bool              // of a bind mount: no program but the NFS server uses it
 	checked                bool              // of a ping resource: it has become a check
 }
 
@@ -41,6 +46,7 @@ type kind int
 const (
 	kindProcess kind = iota
 	kindAddress
+	kindRoute // it is added and removed with an address
 	kindFilesystem
 	kindVolumeGroup
 	kindDRBD
@@ -64,6 +70,11 @@ var agentKinds = map[string]kind{
 	"heartbeat:VirtualDomain": kindGuest, "heartbeat:Xen": kindGuest,
 	"heartbeat:iSCSITarget": kindTarget, "heartbeat:iSCSILogicalUnit": kindLUN,
 	"heartbeat:nfsserver": kindNFSServer, "heartbeat:exportfs": kindExport,
+}
+
+// legacyArguments names the numbered parameters of the scripts in the class heartbeat.
+var legacyArguments = map[string][]string{
+	"drbddisk": {"drbd_resource"}, "Filesystem": {"device", "directory", "fstype", "options"}, "LVM": {"volgrpname"}, "IPaddr": {"ip"}, "IPaddr2": {"ip"},
 }
 
 func (r *resource) isClone() bool { return r.Name == "clone" || r.Name == "master" }
@@ -92,7 +103,9 @@ func (r *resource) promotable() bool {
 func (r *resource) replicates() bool { return r.kind == kindDRBD || r.kind == kindDatabase }
 
 // everywhere reports whether a primitive is active on several nodes.
-func (r *resource) everywhere() bool { return r.clone() != nil && !r.replicates() }
+func (r *resource) everywhere() bool {
+	return r.clone() != nil && !r.clone().confined && !r.replicates()
+}
 
 // placed reports whether a primitive belongs in a service.
 func (r *resource) placed() bool {
@@ -108,6 +121,8 @@ func (r *resource) isUnit(names string) bool {
 func (r *resource) omit(f fate) { r.kind, r.instead = kindRedundant, f }
 
 func (r *resource) refuse(why string) { r.why = cmp.Or(r.why, why) }
+
+const metaAsParameters = "target-role is-managed clone-max clone-node-max master-max master-node-max globally-unique"
 
 func (c *converter) readResources(in *element, parent *resource) {
 	for _, e := range in.All("primitive", "group", "clone", "master", "bundle") {
@@ -129,7 +144,7 @@ func (c *converter) readResources(in *element, parent *resource) {
 				c.tell(t, convert.Carried, "its settings apply to each resource that uses it")
 			}
 		}
-		for _, name := range []string{"target-role", "is-managed"} { // Pacemaker 1 also reads them among the parameters
+		for _, name := range strings.Fields(metaAsParameters) { // Pacemaker 1 also reads them among the parameters
 			if pair := r.params[name]; pair != nil {
 				r.own[name] = cmp.Or(r.own[name], pair)
 				delete(r.params, name)
@@ -163,8 +178,14 @@ func (c *converter) classify(r *resource) {
 		r.refuse(otherElements["bundle"].how)
 	case r.class == "stonith":
 		r.kind = kindFence
-	case r.class == "heartbeat" && r.agent == "drbddisk":
-		r.kind = kindDRBD
+	case r.class == "heartbeat" && legacyArguments[r.agent] != nil:
+		r.kind = agentKinds["heartbeat:"+strings.TrimSuffix(r.agent, "disk")] // drbddisk is DRBD
+		for i, name := range legacyArguments[r.agent] {
+			if position := strconv.Itoa(i + 1); r.params[position] != nil {
+				r.params[name] = r.params[position]
+				delete(r.params, position)
+			}
+		}
 	case r.isUnit("nfs nfs-server nfs-kernel-server nfsserver"):
 		r.kind = kindNFSServer
 	case r.class != "ocf":
@@ -200,6 +221,38 @@ func (r *resource) root() *resource {
 // members returns the primitives of r that belong in a service.
 func (r *resource) members() []*resource {
 	return slices.DeleteFunc(slices.Clone(r.leaves), func(p *resource) bool { return !p.placed() })
+}
+
+// confineClones finds the clones of which Pacemaker runs one instance: because of clone-max, or because they must run with a single resource.
+func (c *converter) confineClones() {
+	confine := func(k *resource) bool {
+		limit, limited := score(k.meta.value("clone-max"))
+		perNode, _ := score(k.meta.value("clone-node-max"))
+		if !k.isClone() || k.confined || k.promotable() || limited && limit < 1 || perNode > 1 || isTrue(k.meta.value("globally-unique")) ||
+			slices.ContainsFunc(k.leaves, func(r *resource) bool { return !r.placed() || r.replicates() }) {
+			return false
+		}
+		k.confined = true
+		c.tell(k.element, convert.Otherwise, "Pacemaker can run only one instance of this clone, so it becomes an ordinary part of a service")
+		return true
+	}
+	for _, r := range c.primitives {
+		if k := r.clone(); k != nil && k.own.value("clone-max") == "1" && r == k.leaves[0] {
+			confine(k)
+		}
+	}
+	for again := true; again && c.spend(len(c.relations)); {
+		again = false
+		for _, rel := range c.relations {
+			several := func(r *resource) bool {
+				primaries, _ := score(r.meta.value("promoted-max", "master-max"))
+				return r.everywhere() || r.clone() != nil && r.replicates() && (!rel.promoted || primaries > 1)
+			}
+			if rel.binds() && len(rel.first.members()) > 0 && !slices.ContainsFunc(rel.first.leaves, several) && confine(rel.then) {
+				again = true
+			}
+		}
+	}
 }
 
 // formServices combines the primitives that must run on one node, and orders them.
@@ -285,11 +338,17 @@ func (s *service) namesake() *resource {
 		}
 	}
 	for _, r := range s.members {
-		if !slices.Contains([]kind{kindDRBD, kindVolumeGroup, kindFilesystem, kindAddress, kindRedundant}, r.kind) && r.agent != "portblock" {
+		if !slices.Contains([]kind{kindDRBD, kindVolumeGroup, kindFilesystem, kindAddress, kindRedundant}, r.kind) && !oneOf(r.agent, "portblock Route") {
 			return r
 		}
 	}
 	return s.members[len(s.members)-1]
+}
+
+// follows reports whether r is p, or must start after it.
+func (r *resource) follows(p *resource) bool {
+	inOrder := r.parent != nil && r.parent == p.parent && r.parent.leaves[0] == p && r.service == p.service && !isFalse(r.parent.own.value("ordered"))
+	return r == p || inOrder || slices.Contains(r.earlier(), p)
 }
 
 // earlier returns the members of r's service that must start before r.

@@ -1,6 +1,7 @@
 package pacemaker
 
 import (
+	"path"
 	"slices"
 	"strings"
 
@@ -13,10 +14,14 @@ import (
 const (
 	nfsHelpers   = "nfs-common nfslock nfs-lock nfs-idmapd nfs-mountd rpc-statd rpcidmapd idmapd statd"
 	iscsiDaemons = "tgt tgtd target iscsitarget iscsi-target rtslib-fb-targetctl"
+
+	attributeAgents = `pacemaker:diskd pacemaker:HealthCPU pacemaker:HealthIOWait pacemaker:HealthSMART pacemaker:ifspeed pacemaker:SysInfo heartbeat:SysInfo
+		heartbeat:NodeUtilization heartbeat:ovsmonitor heartbeat:storage-mon`
 )
 
 var (
 	ganeshaSuffices = notNeeded("NFS-Ganesha runs in each service that has exports, and needs no other NFS daemon")
+	ganeshaHasARoot = fate{convert.Otherwise, "NFS-Ganesha has its own root for NFSv4 paths. It exports this directory only if that is on a file system of its service, and a file system below it only if that has its own export"}
 	leftDisabled    = fate{convert.Otherwise, "it is disabled in Pacemaker, so the service runs without it"}
 	tgtdSuffices    = notNeeded("tgtd runs in each service that has an iSCSI target")
 )
@@ -32,6 +37,8 @@ func (c *converter) omitHelpers() {
 			r.omit(missing("it runs Pacemaker's crm_mon. Write an alert block, or use the console"))
 		case r.class == "ocf" && r.agent == "ethmonitor":
 			r.omit(missing("a service moves if the interface of one of its virtual IPs has no link. For another interface, add a check with ping"))
+		case r.class == "ocf" && oneOf(r.provider+":"+r.agent, attributeAgents):
+			r.omit(missing("it only sets node attributes, so no service reacts to what it measures. Add a check, for example with disk or plugin"))
 		case onDRBD && r.isUnit("drbd"):
 			r.omit(notNeeded("volumes do not use DRBD"))
 		case !onDRBD || !r.everywhere() || r.isStopped() || r.clone().isStopped():
@@ -40,7 +47,7 @@ func (c *converter) omitHelpers() {
 			c.serverOmitted[kindExport] = true
 		case r.kind == kindExport && r.isRootExport():
 			c.nfsRoots = append(c.nfsRoots, r)
-			r.omit(fate{convert.Otherwise, "NFS-Ganesha has its own root for NFSv4 paths. It exports this directory only if that is on a file system of its service"})
+			r.omit(ganeshaHasARoot)
 		case targets && r.isUnit(iscsiDaemons):
 			r.omit(tgtdSuffices)
 			c.serverOmitted[kindTarget] = true
@@ -66,7 +73,7 @@ func (r *resource) isStopped() bool { return strings.EqualFold(r.meta.value("tar
 func (c *converter) chooseServers(s *service) {
 	iscsi := slices.ContainsFunc(ofKind(s.members, kindLUN), func(r *resource) bool { return r.replica != nil || s.filesystemOf(r.device()).isVolume() })
 	nfs := slices.ContainsFunc(s.members, func(r *resource) bool {
-		return r.kind == kindNFSServer && r.class == "ocf" || r.kind == kindExport && s.filesystemOf(r.params.value("directory")).isVolume()
+		return r.kind == kindNFSServer && r.class == "ocf" || r.kind == kindExport && s.filesystemOf(s.unbound(r.params.value("directory"))).isVolume()
 	}) || len(ofKind(s.members, kindNFSServer)) > 0 && slices.ContainsFunc(s.members, (*resource).isVolume)
 	nfs = nfs && !s.members[0].everywhere()
 	paired := func(r *resource) bool {
@@ -97,6 +104,32 @@ func (c *converter) chooseServers(s *service) {
 	}
 	if nfs {
 		c.nfsCount++
+		c.omitBindMounts(s)
+	}
+}
+
+// isBindMount reports whether r makes a directory of a volume appear at another path, with no other effect.
+func (r *resource) isBindMount() bool {
+	options := mountOptions(r)
+	return r.kind == kindFilesystem && r.why == "" && slices.Contains(options, "bind") && r.service.filesystemOf(r.device()).isVolume() &&
+		!slices.ContainsFunc(options, func(o string) bool { return !oneOf(o, "bind "+neutralOptions) })
+}
+
+// unbound returns the path that a directory has without the service's bind mounts.
+func (s *service) unbound(dir string) string {
+	if fs := s.filesystemOf(dir); fs != nil && fs.isBindMount() {
+		return path.Join(fs.device(), strings.TrimPrefix(path.Clean(dir), path.Clean(fs.params.value("directory"))))
+	}
+	return path.Clean(dir)
+}
+
+// omitBindMounts leaves out the bind mounts that only the NFS server uses.
+func (c *converter) omitBindMounts(s *service) {
+	if len(ofKind(s.members, kindProcess))+len(ofKind(s.members, kindGuest)) > 0 {
+		return
+	}
+	for _, fs := range ofKind(s.members, kindFilesystem) {
+		fs.onlyExported = c.spend(len(s.members)) && fs.isBindMount()
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hanode/hanode/cluster/iproute"
 	"github.com/hanode/hanode/internal/admin/import/convert"
 )
 
@@ -30,12 +31,14 @@ type service struct {
 	pings          []*resource
 	needsFence     *resource
 	processes      map[*resource]bool
+	announceLate   bool   // see addressesComeLast
 	onFail         string // the strictest on-fail of a monitor: "", "failover" or "stop"
 
 	volumes []*volume
-	images  *volume // one of volumes, or nil
-	edits   []Step  // of the copied files, before they are adopted
-	setup   []Step  // after it is stopped in Pacemaker
+	images  *volume  // one of volumes, or nil
+	checks  []string // commands that verify an assumption before anything is stopped
+	edits   []Step   // of the copied files, before they are adopted
+	setup   []Step   // after it is stopped in Pacemaker
 
 	targetCalls, lunCalls []string // of tgtadm
 
@@ -73,22 +76,30 @@ func (s *service) write(r *resource, block string) {
 }
 
 func (c *converter) convert(s *service) {
-	s.processes = map[*resource]bool{}
+	s.processes, s.announceLate = map[*resource]bool{}, s.addressesComeLast()
 	fmt.Fprintf(&s.keys, "nodes = %s\n", convert.QuoteList(names(s.nodes)))
 	for _, r := range s.members {
+		r.afterProcess = slices.ContainsFunc(r.after, func(p *resource) bool { return p.service == s && (s.processes[p] || p.afterProcess) })
 		c.cloneOptions(s, r)
 		switch {
 		case r.why != "":
 		case r.kind == kindRedundant:
 			c.tellAll(r.element, r.instead.kind, r.instead.how)
+		case r.onlyExported:
+			c.tellAll(r.element, convert.Otherwise, "there is no bind mount. An export at or below its path serves the source directory under that path, and other programs must use the source")
+		case r.kind == kindRoute:
+			c.tell(r.element, convert.Otherwise, "routes of a virtual IP, so the route is added before all processes and needs no power fencing")
+			c.carry(r, "routes of a virtual IP", "destination", "device", "gateway", "source", "table", "family")
+			c.parameterFates(r, nil)
+			c.skipOperations(r, "hanode adds and restores routes itself")
 		case r.kind == kindDRBD:
 			c.replication(s, r)
 		case r.kind == kindVolumeGroup && r.replica != nil:
 			c.volumeGroup(s, r)
 		case r.kind == kindFilesystem && r.replica != nil:
 			c.filesystem(s, r)
-		case r.provider+":"+r.agent == "heartbeat:symlink" && s.filesystemOf(r.params.value("target")).isVolume():
-			c.link(s, r)
+		case r.needsNoFencing():
+			c.hooks(s, r)
 		case r.kind == kindDatabase:
 			c.database(s, r)
 		case r.kind == kindTarget || r.kind == kindLUN:
@@ -143,10 +154,11 @@ func (c *converter) enabled(s *service, r *resource) {
 			c.tell(e, convert.NotNeeded, "hanode starts and manages every service in the spec")
 		}
 	}
+	const enable = " is disabled in Pacemaker, and a spec starts every service. Enable it and import again, or remove the comment signs"
 	role, managed, all := r.meta["target-role"], cmp.Or(r.meta["is-managed"], c.properties["is-managed-default"]), c.properties["stop-all-resources"]
-	check(role, oneOf(strings.ToLower(role.Get("value")), "stopped slave unpromoted"), r.id+" is disabled in Pacemaker")
+	check(role, oneOf(strings.ToLower(role.Get("value")), "stopped slave unpromoted"), r.id+enable)
 	if top := r.parent; top != nil && strings.EqualFold(top.meta.value("target-role"), "stopped") {
-		check(top.meta["target-role"], true, top.id+" is disabled in Pacemaker")
+		check(top.meta["target-role"], true, top.id+enable)
 	}
 	check(managed, isFalse(managed.Get("value")), "Pacemaker does not manage "+r.id+", so it may be running")
 	check(r.meta["maintenance"], isTrue(r.meta.value("maintenance")), r.id+" is in maintenance, so it may be running")
@@ -191,7 +203,7 @@ func (c *converter) address(s *service, r *resource) {
 	case r.everywhere():
 		r.refuse("a virtual IP is on one node at a time, so it cannot be cloned")
 	case err != nil || addr.Zone() != "":
-		r.refuse("its ip parameter is not an IP address")
+		r.refuse("its ip parameter is not a plain IP address")
 	case r.params.value("network_namespace") != "":
 		r.refuse("hanode cannot add an address in another network namespace")
 	case length.Get("value") != "" && (badLength != nil || bits < 1 || bits > addr.BitLen()):
@@ -214,9 +226,12 @@ func (c *converter) address(s *service, r *resource) {
 	if device != "" {
 		keys = "\ninterface = " + convert.Quote(device)
 	}
+	if len(r.routes) > 0 {
+		keys += "\nroutes = " + convert.QuoteList(r.routes)
+	}
 	switch {
-	case !slices.ContainsFunc(r.earlier(), func(p *resource) bool { return s.processes[p] }):
-	case s.addressesComeLast():
+	case !r.afterProcess:
+	case s.announceLate:
 		keys += "\nannounce = \"ready\""
 		f = fate{convert.Otherwise, ", which is announced when all processes are ready" + f.how}
 	default:
@@ -232,22 +247,61 @@ func (c *converter) address(s *service, r *resource) {
 	if label != "" {
 		c.tell(nic, convert.Missing, addressParameters["iflabel"].how)
 	}
+	if b := r.params["broadcast"]; b != nil && isBroadcast(b.Get("value"), addr, bits) {
+		c.tell(b, convert.NotNeeded, "it is the last address of the subnet, which is always a broadcast address")
+	}
 	c.parameterFates(r, addressParameters)
 	c.skipOperations(r, "hanode adds and monitors virtual IPs itself")
+}
+
+func isBroadcast(value string, addr netip.Addr, bits int) bool {
+	b, err := netip.ParseAddr(value)
+	subnet := netip.PrefixFrom(addr, bits)
+	return err == nil && subnet.Contains(b) && !subnet.Contains(b.Next())
+}
+
+// attachRoutes gives each route to an address of its family, preferably to the last that starts before it. Other routes keep their agent.
+func (s *service) attachRoutes() {
+	for _, r := range s.members {
+		if r.provider+":"+r.agent != "heartbeat:Route" || r.kind != kindProcess || r.why != "" || r.everywhere() {
+			continue
+		}
+		text := r.params.value("destination")
+		for _, option := range [][2]string{{"gateway", "via"}, {"device", "dev"}, {"source", "src"}, {"table", "table"}} {
+			if v := r.params.value(option[0]); v != "" {
+				text += " " + option[1] + " " + v
+			}
+		}
+		earlier := r.earlier()
+		if r.params.value("device") != "" && len(ofKind(earlier, kindProcess)) > 0 {
+			continue // the process may create the interface
+		}
+		route, err := iproute.ParseRoute(text)
+		for _, a := range ofKind(slices.Concat(earlier, s.members), kindAddress) {
+			if v6 := route.To.Addr().Is6(); err == nil && v6 == strings.Contains(a.params.value("ip", "ipv6addr"), ":") && (v6 || r.params.value("family") != "ip6") {
+				r.kind, a.routes = kindRoute, append(a.routes, text)
+				break
+			}
+		}
+	}
 }
 
 // addressesComeLast reports whether Pacemaker adds every address of the service after all of its programs, so that none of them needs one.
 func (s *service) addressesComeLast() bool {
 	programs := func(list []*resource) (n int) {
 		for _, r := range list {
-			if r.kind != kindAddress && r.kind != kindRedundant && r.kind != kindDRBD && r.replica == nil {
+			if r.kind != kindAddress && r.kind != kindRoute && r.kind != kindRedundant && r.kind != kindDRBD && r.replica == nil {
 				n++
 			}
 		}
 		return n
 	}
 	listens := len(ofKind(s.members, kindTarget))+len(ofKind(s.members, kindExport))+len(ofKind(s.members, kindNFSServer)) > 0 // on the addresses
-	return !listens && !slices.ContainsFunc(ofKind(s.members, kindAddress), func(r *resource) bool { return programs(r.earlier()) < programs(s.members) })
+	all := programs(s.members)
+	return !listens && !slices.ContainsFunc(ofKind(s.members, kindAddress), func(r *resource) bool {
+		followsAnother := slices.ContainsFunc(r.after, func(p *resource) bool { return p.service == s && p.kind == kindAddress })
+		return !followsAnother && programs(r.earlier()) < all
+	})
 }
 
 // addresses returns the IP addresses of a service.

@@ -99,9 +99,9 @@ func (s *service) text() string {
 	} else if s.blocked == "" {
 		return ""
 	}
-	out := "\n# Not converted, because " + oneLine(s.blocked) + ".\n"
+	out := []string{"", "# Not converted, because " + oneLine(s.blocked) + "."}
 	for line := range strings.Lines(string(spec.Format([]byte(text)))) {
-		out += strings.TrimSpace("# "+line) + "\n"
+		out = append(out, strings.TrimSpace("# "+line))
 	}
-	return out
+	return strings.Join(out, "\n") + "\n"
 }

@@ -92,7 +92,7 @@ func (s *service) handover(prerequisites []*relation) []Step {
 			before = append(before, command)
 		}
 	}
-	commands := append(before, disable(applications...))
+	commands := slices.Concat(s.checks, before, []string{disable(applications...)})
 	if len(groups) > 0 {
 		commands, after = append(commands, "vgchange -ay "+strings.Join(groups, " ")), append([]string{"vgchange -an " + strings.Join(groups, " ")}, after...)
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/hanode/hanode/internal/admin/import/convert"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // device returns the block device of a file system or an iSCSI LUN.
@@ -57,12 +58,17 @@ func (c *converter) storage(s *service) {
 		user.replica = candidates[max(0, slices.IndexFunc(candidates, func(r *resource) bool { return !r.usage.any() }))]
 		user.replica.usage.unnamed++
 	}
+	var unknown []*resource
 	for _, r := range s.members {
 		device := r.device()
 		if oneOf(r.params.value("fstype"), "ocfs2 gfs2 gfs") && r.kind == kindFilesystem {
 			r.refuse("hanode has one active node, and cannot run a cluster file system such as OCFS2 or GFS2")
 		}
 		if r.why != "" || r.replica != nil || devicePath(device) == "" || len(replicas) == 0 && !strings.HasPrefix(device, "/dev/drbd") {
+			continue
+		}
+		if len(replicas) == 1 && strings.HasPrefix(device, "/dev/drbd") {
+			use(r, replicas)
 			continue
 		}
 		earlier := r.earlier()
@@ -82,8 +88,26 @@ func (c *converter) storage(s *service) {
 		case strings.HasPrefix(device, "/dev/drbd"):
 			r.refuse("its device belongs to no colocated DRBD resource. Add DRBD's resource files to the command line")
 		default:
-			r.refuse("the import cannot determine whether its device is on DRBD or on a shared disk. Write a volume or a disk block")
+			unknown = append(unknown, r)
 		}
+	}
+	// A label, a UUID or a logical volume does not show what is below it. It is DRBD if that has no other use, and no program sets up the device.
+	idle := slices.DeleteFunc(slices.Clone(replicas), func(d *resource) bool { return d.usage.any() })
+	var sources []string
+	for _, r := range unknown {
+		if !slices.Contains(sources, r.source()) {
+			sources = append(sources, r.source())
+		}
+	}
+	for _, r := range unknown {
+		if slices.Contains(sources, "") || len(sources) != len(idle) || len(guests) > 0 || !c.spend(len(s.members)) || len(ofKind(r.earlier(), kindProcess)) > 0 {
+			r.refuse("the import cannot determine whether its device is on DRBD or on a shared disk. Write a volume or a disk block")
+			continue
+		}
+		r.replica = idle[slices.Index(sources, r.source())]
+		r.replica.usage.unnamed = 1
+		s.checks = append(s.checks, "lsblk -snro NAME "+shellWord(devicePath(r.device()))+" | grep ^drbd")
+		c.tell(r.params["device"], convert.Otherwise, "the import assumes that this device is on DRBD, which nothing else uses. The first step verifies that. Other logical volumes are not copied")
 	}
 	for _, guest := range guests {
 		for _, r := range slices.Backward(guest.earlier()) {
@@ -105,6 +129,16 @@ func (c *converter) storage(s *service) {
 	for _, r := range s.members {
 		c.refuseRawUse(r, len(replicas) > 0)
 	}
+}
+
+var indirectDevice = lazyregexp.New(`^/dev/(disk/by-(?:label|uuid)/[^/]+)$|^/dev/([^/]+)/[^/]+$`)
+
+// source returns the label, UUID or volume group by which a file system is mounted, or "".
+func (r *resource) source() string {
+	if m := indirectDevice.FindStringSubmatch(devicePath(r.device())); m != nil && r.kind == kindFilesystem && !r.everywhere() && !oneOf(m[2], "mapper md mpath cciss") {
+		return m[1] + m[2]
+	}
+	return ""
 }
 
 // refuseRawUse refuses an agent that needs a DRBD device itself, because a volume has none.
@@ -201,7 +235,7 @@ func (c *converter) filesystem(s *service, fs *resource) {
 	dir := path.Clean(fs.params.value("directory"))
 	v := c.addVolume(s, fs, fs.replica, path.Base(dir), dir)
 	old := "/mnt/drbd-" + s.name + "-" + v.name
-	v.copying = []string{"mkdir -p " + old, "mount -o " + shellWord(source) + " " + shellWord(fs.device()) + " " + old,
+	v.copying = []string{"mkdir -p " + old, "mount -o " + shellWord(source) + " " + shellWord(devicePath(fs.device())) + " " + old,
 		"rsync -aHAXS --numeric-ids --exclude=/lost+found " + old + "/ " + shellWord(dir+"/"), "umount " + old}
 	c.tell(fs.element, convert.Otherwise, v.String()+", which replicates files and is mounted with nosuid and nodev. Copy the data once, as the steps below show")
 	c.tell(fs.params["directory"], convert.Carried, "path of "+v.String())
@@ -261,8 +295,7 @@ func (c *converter) volumeGroup(s *service, r *resource) {
 // disk converts a file system on a shared disk. It returns false if the Filesystem agent has to mount it.
 func (c *converter) disk(s *service, fs *resource) bool {
 	device, fstype, options := devicePath(fs.device()), fs.params.value("fstype"), mountOptions(fs)
-	afterProcess := slices.ContainsFunc(fs.earlier(), func(r *resource) bool { return s.processes[r] })
-	if device == "" || !oneOf(fstype, "ext3 ext4 xfs btrfs") || afterProcess || fs.everywhere() || fs.params["run_fsck"] != nil {
+	if device == "" || !oneOf(fstype, "ext3 ext4 xfs btrfs") || fs.afterProcess || fs.everywhere() || fs.params["run_fsck"] != nil {
 		return false
 	}
 	dir := path.Clean(fs.params.value("directory"))

@@ -22,7 +22,7 @@ func (c *converter) timing(conf corosync.Config) string {
 	line := func(n int) keepalived.Place { return keepalived.Place{File: conf.File, Line: n} }
 	at, who, hint := line(conf.Sections["totem"]), "Corosync", ""
 	if conf.File == "" {
-		at, who, hint = c.at(c.config.Child("nodes")), "By default, Corosync", ". If your cluster has other timeouts, add corosync.conf to the command line"
+		at, who, hint = c.at(cmp.Or(c.config.Child("nodes"), c.config)), "By default, Corosync", ". If your cluster has other timeouts, add corosync.conf to the command line"
 	}
 	token, consensus := conf.Timeouts(len(c.nodes))
 	after := token + consensus

@@ -1,4 +1,4 @@
-# A daemon that has only an init script, listens on the address, and finds its files through a link.
+# A daemon that has only an init script, listens on the address, and finds its files through a link. It needs a route and a cloned mount.
 arguments=config.crm
 prepare() {
   cat > /etc/init.d/shopd <<'END'
@@ -8,12 +8,14 @@ start) start-stop-daemon --start --exec /bin/busybox -- httpd -p 10.77.0.51:80 -
 stop) start-stop-daemon --stop --oknodo --exec /bin/busybox ;;
 esac
 END
-  chmod 755 /etc/init.d/shopd
+  chmod 755 /etc/init.d/shopd; mkdir -p /var/cache/shop
   systemctl daemon-reload
 }
 fill() {
   mkdir -p /dev/drbd0/pages/cgi-bin; cd /dev/drbd0/pages; echo initial > 0
-  printf '#!/bin/sh\necho $QUERY_STRING > ../$QUERY_STRING && printf "\\r\\nwritten"\n' > cgi-bin/put; chmod 755 cgi-bin/put
+  printf '#!/bin/sh\necho $QUERY_STRING > ../$QUERY_STRING && printf "\\r\\nwritten"\n' > cgi-bin/put
+  printf '#!/bin/sh\nip route | grep -q "^198.51.100.0/24 via" && grep -q " /var/cache/shop " /proc/mounts && printf "\\r\\nready"\n' > cgi-bin/ready
+  chmod 755 cgi-bin/*
 }
-put() { [ "$(curl -fsm 5 "http://10.77.0.51/cgi-bin/put?$1")" = written ]; }
+put() { [ "$(curl -fsm 5 http://10.77.0.51/cgi-bin/ready)" = ready ]; [ "$(curl -fsm 5 "http://10.77.0.51/cgi-bin/put?$1")" = written ]; }
 get() { [ "$(curl -fsm 5 http://10.77.0.51/0)" = initial ]; [ "$(curl -fsm 5 http://10.77.0.51/$1)" = $1 ]; }
