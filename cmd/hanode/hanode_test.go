@@ -457,6 +457,24 @@ func TestLeaveAsksAndWipesOnlyAfterwards(t *testing.T) {
 	w.want(1, "", "the node has left", "leave", "--wipe", "--yes", "--force")
 }
 
+func TestAStoppedNodeIsWipedOnlyIfItsPlanAllowsIt(t *testing.T) {
+	w := newWorld(t)
+	if err := os.WriteFile(w.dir+"/identity.json", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	wiped, refusal := false, error(api.Refusal("wipe refused", "it has a volume", "release it"))
+	w.dead = unreachable()
+	w.seams.wipe = func(context.Context, string) error { wiped = true; return nil }
+	w.seams.planWipe = func(string, api.LeaveRequest) (*api.Plan, error) { return new(api.Plan), refusal }
+	if w.want(3, "", "it has a volume", "leave", "--wipe", "--yes", "--data", w.dir); wiped {
+		t.Fatal("the node was wiped despite the refusal")
+	}
+	refusal = nil
+	if w.want(0, "no longer a node", "", "leave", "--wipe", "--yes", "--data", w.dir); !wiped {
+		t.Error("the node was not wiped")
+	}
+}
+
 func TestTheHiddenChildrenRunBeforeTheCommandLineIsBuilt(t *testing.T) {
 	w := newWorld(t)
 	w.seams.guard = func(args []string) int { return 40 + len(args) }

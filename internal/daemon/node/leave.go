@@ -18,13 +18,16 @@ import (
 	"github.com/hanode/hanode/internal/daemon/member"
 )
 
+// releaseSlice is replaced in tests, which run without systemd.
+var releaseSlice = unit.Release
+
 // releaseUnits returns to systemd the units that the node of a state directory has managed.
 func releaseUnits(ctx context.Context, dataDir string) error {
 	var id member.Identity
 	if err := member.ReadIdentity(dataDir, &id); err != nil {
 		return err
 	}
-	return unit.Release(ctx, cgroup.NodeSlice(id.Name))
+	return releaseSlice(ctx, cgroup.NodeSlice(id.Name))
 }
 
 // Wipe waits until the daemon of a state directory has exited. It then unlocks the node's mount points and units, and deletes the directory.

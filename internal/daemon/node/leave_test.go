@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -90,4 +91,14 @@ func TestAStoppedNodeIsWipedOnlyIfNothingDependsOnIt(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAWipeKeepsTheStateWhileUnitsAreStillManaged(t *testing.T) {
+	r, dir := &rig{T: t}, filepath.Join(t.TempDir(), "a")
+	_, err := Init(t.Context(), api.InitOptions{DataDir: dir, Name: "wiped", Advertise: "127.0.9.42"}, nil)
+	r.must(err)
+	defer func(real func(context.Context, string) error) { releaseSlice = real }(releaseSlice)
+	releaseSlice = func(_ context.Context, slice string) error { return fmt.Errorf("units are running in %s", slice) }
+	r.contains(fmt.Sprint(Wipe(t.Context(), dir)), "units are running in hanode-wiped.slice")
+	r.equal("the state directory exists", exists(dir), true)
 }

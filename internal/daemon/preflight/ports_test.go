@@ -1,11 +1,13 @@
 package preflight
 
 import (
+	"fmt"
 	"net"
 	"strings"
 	"testing"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/internal/api"
 )
 
 func TestAProgramThatWouldAnswerTheCheckOfANewServiceIsAWarning(t *testing.T) {
@@ -27,6 +29,14 @@ func TestAProgramThatWouldAnswerTheCheckOfANewServiceIsAWarning(t *testing.T) {
 	check(process, "http://"+strings.Replace(address, "127.0.0.1", "localhost", 1)+"/health", false, "already listens on "+address)
 	check(process, address, true, "")
 	check(cluster.ProcessSpec{Systemd: "app.service"}, address, false, "")
+
+	b, _ := newChecker(t, "")
+	compiled, err := serviceWith(t, fmt.Sprintf("process \"p\" { start = [\"/bin/true\"] }\ncheck \"up\" { tcp = %q }", address)).Encode()
+	must(t, err)
+	out, err := b.Validate(t.Context(), api.ValidateRequest{Compiled: compiled, Services: []string{"web"}})
+	must(t, err)
+	wantText(t, out.Warnings, "already listens on "+address)
+
 	must(t, l.Close())
 	check(process, address, false, "")
 }
