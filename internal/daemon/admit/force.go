@@ -7,6 +7,7 @@ package admit
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
@@ -103,7 +104,11 @@ func force(c *snapshot.Detail, inv loss.Inventory, r api.ForceRequest, up cluste
 	case s.AwaitsFirstStart() && target != nil && !target.HasData:
 		return nil, api.Refusal(what, r.To+" has no usable data of the service", "run hanode service start "+r.Service+", which says how to provide any missing files")
 	case look.Facts != nil && look.Facts.Reports[to.No].Replica == cluster.ReplicaFailed && target != nil && !target.Reachable:
-		return nil, api.Refusal(what, r.To+" cannot open its replica, and forcing it would invalidate all other replicas. "+target.Why, "mount or repair its disk, or choose another node")
+		do := "mount or repair its disk, or choose another node"
+		if target.Native && strings.HasSuffix(target.Why, api.DatabaseCloning) {
+			do = "wait until hanode status " + r.Service + " shows that the clone has ended or failed, and repeat the command"
+		}
+		return nil, api.Refusal(what, r.To+" cannot open its replica, and forcing it would invalidate all other replicas. "+target.Why, do)
 	}
 	cmd := &state.ForceGrant{Service: s.No, Loses: r.Loses.Text}
 	cmd.Grant = lock.Grant{Epoch: s.Lock.Epoch, To: lock.Holder{Node: to.No, Inc: st.Group.Admission(to.No).Inc}, TTL: st.Timing().TTL}

@@ -97,6 +97,11 @@ func TestForce(t *testing.T) {
 	try("behind", r, `log.Decision.Lost~only b has; *4 operations | Text~divergent set | Next~divergent list`, behind)
 	try("no disk", r, `refused~a cannot open its replica`, bLost, Inventory("a", "b"),
 		Report("db", "a", func(r *decide.Report) { r.Replica = cluster.ReplicaFailed }))
+	try("cloning", r, `refused~wait until hanode status db shows that the clone`, bLost, Inventory("a", "b"),
+		EditInventory("a", func(r *loss.Replica) { r.Native, r.Why = true, "it is cloning" }),
+		Report("db", "a", func(r *decide.Report) { r.Replica = cluster.ReplicaFailed }))
+	try("restored database", to(Plan, "a", "b"), `Plan.Warnings~because it is old. The service*keep it as divergent data`,
+		behind, EditInventory("a", func(r *loss.Replica) { r.Native, r.Distrusted = true, "it is old. Run force" }))
 	changed := All(behind, EditInventory("a", func(r *loss.Replica) { r.Distrusted = "a job ran" }))
 	try("distrusted", r, `log | Text~stay unchanged until you discard`, changed)
 	try("plan for a distrusted replica", to(Plan, "a"), `Plan.Warnings~is not trusted, because a job ran`, changed)
