@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/internal/base/loopdev"
+	"github.com/hanode/hanode/internal/base/selinux"
 	"github.com/hanode/hanode/replication/tree"
 )
 
@@ -163,7 +164,8 @@ func (r *request) mountChecked(device *os.File) (checked string, _ error) {
 		if super.hasErrors {
 			checked = check(device.Name())
 		}
-		if err := unix.Mount(device.Name(), r.Path, "ext4", r.mountFlags(), mountOptions); err != nil {
+		// The image gets the label of the volume that it covers. The volume server has already warned if SELinux refuses labels.
+		if _, err := selinux.Mount(device.Name(), r.Path, "ext4", r.mountFlags(), mountOptions, selinux.LabelOf(r.Path)); err != nil {
 			return checked, fmt.Errorf("cannot mount %s, see the kernel log: %w", device.Name(), err)
 		}
 	}

@@ -108,7 +108,7 @@ func (p *process) serveVolumes(m *mounted, dir string, cfg Config) (served []*vo
 			return served, err
 		}
 		fs, err := volume.New(volume.Config{Service: cfg.Service, Volume: v.Name, Index: uint8(i + 1), Mount: path, Snapshot: snapshotTree{f, uint8(i + 1)}, ReadOnly: !m.Writable,
-			Suid: m.Writable && v.Suid, Dev: m.Writable && v.Dev, Log: noLog{}, Gate: func() error { return nil }, Logger: p.log})
+			LabelPath: v.Path, Suid: m.Writable && v.Suid, Dev: m.Writable && v.Dev, Log: noLog{}, Gate: func() error { return nil }, Logger: p.log})
 		if err != nil {
 			return served, err
 		}

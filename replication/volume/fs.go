@@ -38,6 +38,8 @@ type Config struct {
 	Mount   string     // the mount point: an empty directory
 	Tree    *tree.Tree // settled before the volume becomes active
 	Log     Log
+	// LabelPath is the path whose SELinux label the files get, if that is not Mount.
+	LabelPath string
 	// Snapshot is served in place of Tree. Its mount point is left as it is, and sync(2) does not wait for it.
 	Snapshot Tree
 	// ReadOnly sets the mount's flag.

@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/internal/base/loopdev"
+	"github.com/hanode/hanode/internal/base/selinux"
 )
 
 // The kernel passes sync(2) and syncfs(2) only to FUSE servers that it trusts:
@@ -90,9 +92,15 @@ func (v *FS) mountDevice(fsType, source string, o *fuse.MountOptions, more ...st
 	}
 	options := append(connectionOptions(fd), "allow_other", "max_read="+strconv.Itoa(o.MaxWrite))
 	options = append(append(options, o.Options...), more...)
-	if err := unix.Mount(source, v.cfg.Mount, fsType+"."+o.Name, o.DirectMountFlags, strings.Join(options, ",")); err != nil {
+	label := selinux.LabelFor(cmp.Or(v.cfg.LabelPath, v.cfg.Mount))
+	refused, err := selinux.Mount(source, v.cfg.Mount, fsType+"."+o.Name, o.DirectMountFlags, strings.Join(options, ","), label)
+	if err != nil {
 		unix.Close(fd)
 		return nil, fmt.Errorf("cannot create a %s mount: %w", fsType, err)
+	}
+	if refused != nil {
+		v.logger.Warn("the volume has the default label of FUSE, so SELinux may deny confined programs access to it", "why", refused,
+			"do", "find the denied mount with ausearch -m avc, allow it, and restart the daemon")
 	}
 	d, err := newDevice(fd, v, o)
 	if err != nil {

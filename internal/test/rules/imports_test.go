@@ -97,7 +97,7 @@ var mayImport = map[string][]string{
 		"internal/base/page", "internal/base/rt", "failover/plan", "failover/remedy"},
 
 	"netid":              {"cluster", "cluster/iproute", "internal/base/boottime", "internal/base/smallfile"},
-	"replication":        {"cluster", "cluster/lock", "cluster/ticket", "internal/base/boottime", "internal/base/loopdev", "internal/base/mounts", "internal/base/page", "internal/base/smallfile"},
+	"replication":        {"cluster", "cluster/lock", "cluster/ticket", "internal/base/boottime", "internal/base/loopdev", "internal/base/mounts", "internal/base/page", "internal/base/selinux", "internal/base/smallfile"},
 	"replication/server": {"cluster", "cluster/link", "replication", "failover/supervise", "internal/base/cgroup", "internal/base/page", "internal/base/pki", "internal/base/rt"},
 
 	humanUnits:                       {},
@@ -107,6 +107,7 @@ var mayImport = map[string][]string{
 	"internal/base/mounts":           {},
 	"internal/base/meminfo":          {},
 	"internal/base/loopdev":          {},
+	"internal/base/selinux":          {},
 	"internal/base/drain":            {},
 	"internal/base/logpipe":          {},
 	"internal/base/cgroup":           {"internal/base/mounts"},
