@@ -313,11 +313,7 @@ func (s *stager) reserve() error {
 	return err
 }
 
-func xattrs(i *tree.Item) map[string]string {
-	m := map[string]string{}
-	_ = replication.EachXattr(i.Xattrs, func(name string, value []byte) error { m[name] = string(value); return nil }) // checked when it was read
-	return m
-}
+func xattrs(i *tree.Item) map[string]string { return tree.XattrMap(i.Xattrs) }
 
 func sameAttributes(a, b *tree.Item) bool {
 	x, y := &a.Stat, &b.Stat

@@ -16,6 +16,7 @@ import (
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/archive"
 	"github.com/hanode/hanode/replication/delta"
+	"github.com/hanode/hanode/replication/tree"
 )
 
 // restore copies a file or a directory out of a snapshot. The copy is made in a directory that only root can enter, and gets
@@ -221,6 +222,9 @@ func setAttributes(n *delta.Inode, dir int, name string) error {
 		return fmt.Errorf("cannot set the owner: %w", err)
 	}
 	for _, x := range n.Xattrs {
+		if tree.LocalXattr(x.Name) {
+			continue
+		}
 		if err := unix.Lsetxattr(procPath(dir)+"/"+name, x.Name, []byte(x.Value), 0); err != nil {
 			return fmt.Errorf("cannot set the extended attribute %q: %w", x.Name, err)
 		}

@@ -182,11 +182,7 @@ func (t *target) attributes(i, here *tree.Item) error {
 	return err
 }
 
-func row(b []byte) map[string]string {
-	m := map[string]string{}
-	_ = replication.EachXattr(b, func(name string, value []byte) error { m[name] = string(value); return nil }) // it was checked when it was read
-	return m
-}
+func row(b []byte) map[string]string { return tree.XattrMap(b) }
 
 // finish takes away what the directory has and the source's has not, and gives it its attributes and times.
 func (t *target) finish(d *dir) error {

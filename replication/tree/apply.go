@@ -210,7 +210,7 @@ func (t *Tree) setXattr(op *replication.Op) error {
 	}
 	if op.Kind == replication.DelXattr {
 		err = unix.Removexattr(procPath(fd), op.Name)
-		if err == unix.ENODATA {
+		if err == unix.ENODATA || LocalXattr(op.Name) {
 			err = nil
 		}
 	} else {

@@ -5,6 +5,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/internal/base/selinux"
 	"github.com/hanode/hanode/replication"
 )
 
@@ -47,7 +48,7 @@ func (t *Tree) MatchAttributes(want, here *Item) (changed bool, err error) {
 	if bytes.Equal(want.Xattrs, here.Xattrs) {
 		return changed, nil
 	}
-	wanted, have := xattrMap(want.Xattrs), xattrMap(here.Xattrs)
+	wanted, have := XattrMap(want.Xattrs), XattrMap(here.Xattrs)
 	var ops []replication.Op
 	for name := range have {
 		if _, ok := wanted[name]; !ok {
@@ -68,8 +69,16 @@ func (t *Tree) MatchAttributes(want, here *Item) (changed bool, err error) {
 	return changed || len(ops) > 0, nil
 }
 
-func xattrMap(row []byte) map[string]string {
+// XattrMap returns the attributes in a row that replicas must agree on.
+func XattrMap(row []byte) map[string]string {
 	m := map[string]string{}
 	_ = replication.EachXattr(row, func(name string, value []byte) error { m[name] = string(value); return nil }) // it was checked when it was read
+	if LocalXattr(selinux.Xattr) {
+		delete(m, selinux.Xattr)
+	}
 	return m
 }
+
+// LocalXattr reports whether an attribute belongs to the node and not to the volume. SELinux labels each file in a backing directory by
+// where it was created, and never lets a label be removed. Programs see the label of the mount instead.
+func LocalXattr(name string) bool { return name == selinux.Xattr && selinux.Enabled() }
