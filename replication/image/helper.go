@@ -17,7 +17,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/internal/base/loopdev"
-	"github.com/hanode/hanode/internal/base/selinux"
 	"github.com/hanode/hanode/replication/tree"
 )
 
@@ -164,8 +163,7 @@ func (r *request) mountChecked(device *os.File) (checked string, _ error) {
 		if super.hasErrors {
 			checked = check(device.Name())
 		}
-		// The image gets the label of the volume that it covers. The volume server has already warned if SELinux refuses labels.
-		if _, err := selinux.Mount(device.Name(), r.Path, "ext4", r.mountFlags(), mountOptions, selinux.LabelOf(r.Path)); err != nil {
+		if err := unix.Mount(device.Name(), r.Path, "ext4", r.mountFlags(), mountOptions); err != nil {
 			return checked, fmt.Errorf("cannot mount %s, see the kernel log: %w", device.Name(), err)
 		}
 	}

@@ -40,16 +40,8 @@ func LabelFor(dir string) string {
 	if label := parse(out); err == nil && label != "" {
 		return label
 	}
-	return LabelOf(dir)
-}
-
-// LabelOf returns the current label of a file, or "" if it has none.
-func LabelOf(path string) string {
-	if !Enabled() {
-		return ""
-	}
 	buf := make([]byte, 4096)
-	n, err := unix.Getxattr(path, Xattr, buf)
+	n, err := unix.Getxattr(dir, Xattr, buf)
 	if err != nil {
 		return ""
 	}
