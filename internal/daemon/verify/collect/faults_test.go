@@ -315,6 +315,7 @@ var programFaults = []fault{
 	planted("program.permission", refuse, func(b *bed) { b.chmod("app", 0o750) }),
 	planted("program.directory-permission", refuse, func(b *bed) { b.chmod("work", 0o700) }),
 	planted("program.directory-permission", warn, func(b *bed) { b.chmod("work", 0o700) }, func(b *bed) { b.sv.Hooks[0].At = "before-start" }),
+	planted("program.denials", warn, logged(time.Minute, deniedGetattr)),
 	planted("program.not-writable", fail, func(b *bed) { b.chmod("app", 0o777) }),
 	planted("program.environment-file", refuse, func(b *bed) { b.remove("env") }),
 	planted("program.environment-file", warn, func(b *bed) { b.remove("env") }, func(b *bed) { b.sv.Hooks[0].At = "before-start" }),

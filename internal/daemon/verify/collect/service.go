@@ -62,6 +62,7 @@ func (c *collection) deployment(ctx context.Context, s Service) verify.Deploymen
 	if c.BeforeMove {
 		return d
 	}
+	d.Denials = c.denials(sv)
 	d.VIPDevices, d.HeldVIPs = c.vips(sv)
 	d.StaticVIPs, d.CronJobs, d.ExposedKeys = verify.Of(c.staticVIPs(sv)), verify.Of(c.cronJobs(sv)), verify.Of(exposedKeys(sv))
 	d.Approvers = verify.Known(slices.DeleteFunc(slices.Clone(sv.Approvers), func(user string) bool {

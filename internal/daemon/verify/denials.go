@@ -1,0 +1,88 @@
+package verify
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/hanode/hanode/internal/api"
+)
+
+// The values of Denial.Module.
+const (
+	SELinux  = "SELinux"
+	AppArmor = "AppArmor"
+)
+
+// Denial is the latest of the identical denials that a security module has logged.
+type Denial struct {
+	Module  string
+	At      time.Time
+	Program string
+	Domain  string // the SELinux type or the AppArmor profile of the program
+	Access  string
+	Object  string // a path if it is known, or else a description
+	Class   string // SELinux: of the object
+	Type    string // SELinux: of the object
+	Volume  string // the name of the service's volume that holds the object
+
+	Permissive   bool // SELinux has only logged it
+	Disconnected bool // AppArmor cannot reach the file from the root of the program's mount namespace
+}
+
+// denialAge is how long a denial is reported.
+const denialAge = 24 * time.Hour
+
+func denials(s *Subject) Result {
+	since := s.Now.Add(-denialAge)
+	// The log keeps a denial after its cause is fixed. One that precedes a successful start did not prevent it.
+	if s.Here.Active && s.State.State == api.StateActive && s.State.Since.After(since) {
+		since = s.State.Since.Time
+	}
+	down := s.State.ProtectionWithinSite() == api.Down && s.State.State != api.StateStopped
+	return each(s, need(s, s.Here.Denials), func(d *Denial) Result {
+		return failIf(d.At.After(since), "%s", d.text()).onlyWarnIf(!down || d.Permissive).do(strings.Map(printable, d.remedy(s)))
+	})
+}
+
+func (d *Denial) text() string {
+	verb, object := "denied", d.Object
+	if d.Permissive {
+		verb = "is permissive, but would have denied"
+	}
+	if d.Volume != "" {
+		object += " in volume " + d.Volume
+	}
+	if d.Type != "" {
+		object += " (" + d.Type + ")"
+	}
+	return fmt.Sprintf("%s %s %s (%s) %s on %s, last at %s", d.Module, verb, d.Program, d.Domain, d.Access, object, d.At.UTC().Format("2006-01-02 15:04:05 UTC"))
+}
+
+// remedy puts no name from the log into a command, because any user can choose the name of a file.
+func (d *Denial) remedy(s *Subject) string {
+	const reload = " on every node, and reload the profile with apparmor_parser -r"
+	path := ""
+	for _, v := range s.Service.Volumes {
+		if v.Name == d.Volume {
+			path = v.Path
+		}
+	}
+	switch {
+	case d.Disconnected:
+		return "add flags=(attach_disconnected) to the profile " + d.Domain + reload
+	case d.Module == AppArmor && path != "":
+		return fmt.Sprintf(`add the rule "%s/{,**}" rwkl, to the profile %s%s`, path, d.Domain, reload)
+	case d.Module == AppArmor:
+		return "allow this access in the profile " + d.Domain + reload
+	case path != "":
+		return fmt.Sprintf("give the volume a type that %s may use: on every node, run semanage fcontext -a -t %s '%s(/.*)?' and then systemctl restart hanode",
+			d.Domain, cmp.Or(map[string]string{"postgresql_t": "postgresql_db_t"}[d.Domain], "TYPE"), path)
+	case d.Access == "name_bind":
+		return "assign the port to the program with semanage port -a on every node"
+	case d.Class == "file" || d.Class == "dir" || d.Class == "lnk_file":
+		return "run restorecon -v on the file; if its label stays the same, assign another type with semanage fcontext on every node"
+	}
+	return "run ausearch -m avc | audit2why on that node to see which boolean or rule is missing"
+}
