@@ -36,7 +36,7 @@ const denialAge = 24 * time.Hour
 
 func denials(s *Subject) Result {
 	since := s.Now.Add(-denialAge)
-	// The log keeps a denial after its cause is fixed. One that precedes a successful start did not prevent it.
+	// The log keeps a denial after its cause is fixed. One from before the service became active did not prevent that.
 	if s.Here.Active && s.State.State == api.StateActive && s.State.Since.After(since) {
 		since = s.State.Since.Time
 	}

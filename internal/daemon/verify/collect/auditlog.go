@@ -138,7 +138,7 @@ func parseRecord(line string) (r record, ok bool) {
 		if mask := f["denied_mask"]; mask != "" {
 			r.Access += " (" + mask + ")"
 		}
-		if r.path = f["name"]; r.Disconnected {
+		if r.path = f["name"]; r.Disconnected && r.path != "" {
 			r.path = "/" + r.path
 		}
 		r.Object = cmp.Or(r.path, f["capname"], strings.TrimSpace(f["family"]+" "+f["sock_type"]), f["peer"], "an unnamed object")

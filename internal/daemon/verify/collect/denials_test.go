@@ -18,6 +18,7 @@ const (
 	deniedGetattr = `type=AVC msg=audit(1799147285.866:80): avc:  denied  { getattr } for  pid=249 comm="postgres" path="@DIR@/vol" dev="fuse" ino=1 scontext=system_u:system_r:postgresql_t:s0 tcontext=system_u:object_r:fusefs_t:s0 tclass=dir permissive=0`
 	deniedPage    = `type=AVC msg=audit(1799147285.310:78): avc:  denied  { read write } for  pid=249 comm="postgres" path=2F6D656D66643A68616E6F64652D6462202864656C6574656429 dev="tmpfs" ino=8 scontext=system_u:system_r:postgresql_t:s0 tcontext=system_u:object_r:tmpfs_t:s0 tclass=file permissive=0`
 	deniedWatch   = `type=AVC msg=audit(1799147285.198:77): avc:  denied  { watch_mount } for  pid=239 comm="hanode" path="/" dev="dm-0" ino=13 scontext=system_u:system_r:initrc_t:s0 tcontext=system_u:object_r:postgresql_db_t:s0 tclass=dir permissive=0`
+	deniedMap     = `5,480,16341799,-;audit: type=1400 audit(1799150142.241:75): apparmor="DENIED" operation="file_mmap" info="Failed name lookup - disconnected path" error=-13 profile="postgres" name="" pid=294 comm="postgres" requested_mask="wr" denied_mask="wr" fsuid=101 ouid=101`
 	deniedOpen    = `5,468,10800817,-;audit: type=1400 audit(1799150136.701:67): apparmor="DENIED" operation="open" profile="postgres" name="@DIR@/vol/PG_VERSION" pid=253 comm="postgres" requested_mask="r" denied_mask="r" fsuid=101 ouid=101`
 )
 
@@ -76,6 +77,7 @@ func TestDenialsAreExplained(t *testing.T) {
 		"rotated": {steps{now(deniedGetattr), func(b *bed) {
 			b.must(os.Rename(b.b.Root+"/var/log/audit/audit.log", b.b.Root+"/var/log/audit/audit.log.1"))
 		}, sys("/var/log/audit/audit.log", "")}, warn, "getattr"},
+		"disconnected":    {steps{now(deniedMap)}, warn, `file_mmap \(wr\) on an unnamed object.*attach_disconnected`},
 		"after the start": {steps{now(deniedGetattr), startedHere(time.Hour)}, warn, "getattr"},
 		"AppArmor":        {steps{now(deniedOpen), down}, fail, `^AppArmor denied postgres \(postgres\) open \(r\) on @DIR@/vol/\S+ in volume data.* "@DIR@/vol/\{,\*\*\}" rwkl,`},
 
