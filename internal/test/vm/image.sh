@@ -69,6 +69,15 @@ chroot --userspec=postgres:postgres "$R" env -i LC_ALL=C PATH=/usr/lib/postgresq
 	printf "ssl = off\njit = off\nshared_buffers = 16MB\nmax_connections = 30\nmin_wal_size = 2MB\nmax_wal_size = 8MB\n" >conf.d/small.conf'
 umount -l "$R/dev"
 
+# Label the files if the SELinux policy is installed. An emulated machine would need minutes and a reboot for this.
+contexts=/etc/selinux/default/contexts/files/file_contexts
+if [ -e "$R$contexts" ]; then
+	mount -t proc proc "$R/proc"
+	# setfiles does not cross devices, and on an overlay the files have another device than their directories.
+	chroot "$R" sh -c "{ echo /; find / -path /proc -prune -o ! -type d -print; } | setfiles -m -F -e /proc -f - $contexts"
+	umount "$R/proc"
+fi
+
 ext4=(mke2fs -q -t ext4 -b 4096 -E lazy_itable_init=0,lazy_journal_init=0)
 "${ext4[@]}" -E root_owner="$(stat -c %u:%g "$R/var/lib/postgresql")",lazy_itable_init=0,lazy_journal_init=0 -d "$R/var/lib/postgresql" data.img 6G
 rm -r "$R"/var/lib/postgresql/*

@@ -26,6 +26,9 @@ type Machine struct {
 	CPUs    int      // takes effect at the next PowerOn
 	Devices []string // further arguments of qemu
 
+	// Security is the security module to boot with at the next PowerOn, "selinux" or "apparmor". It also enables auditing.
+	Security string
+
 	net       *Network
 	number    int
 	memoryMiB int
@@ -41,10 +44,13 @@ func (m *Machine) tap(card int) string     { return fmt.Sprintf("tap%d-%d", m.nu
 
 // PowerOn starts the machine and returns immediately.
 func (m *Machine) PowerOn() {
-	n := m.net
+	n, security := m.net, "audit=0"
+	if m.Security != "" {
+		security = "security=" + m.Security
+	}
 	args := append([]string{"-nodefaults", "-no-user-config", "-display", "none", "-smp", strconv.Itoa(m.CPUs), "-m", strconv.Itoa(m.memoryMiB),
 		"-kernel", filepath.Join(n.kernel, "kernel"), "-initrd", filepath.Join(n.kernel, "initrd"),
-		"-append", fmt.Sprintf("console=ttyS0 loglevel=4 mitigations=off cryptomgr.notests init_on_alloc=0 audit=0 %s systemd.hostname=%s ADDRESS=%s/24", n.bootArgs, m.Name, m.Address),
+		"-append", fmt.Sprintf("console=ttyS0 loglevel=4 mitigations=off cryptomgr.notests init_on_alloc=0 %s %s systemd.hostname=%s ADDRESS=%s/24", security, n.bootArgs, m.Name, m.Address),
 		"-chardev", "file,id=console,append=on,path=" + m.path("console"), "-serial", "chardev:console",
 		"-qmp", "unix:" + m.path("qmp") + ",server=on,wait=off", "-device", "virtio-rng-pci",
 		// Killing qemu loses only the guest's memory, so there is no need to wait for the host's disk. cache=unsafe

@@ -37,7 +37,7 @@ func selected(t *testing.T, name string) bool {
 	if os.Getenv("HANODE_VMS") == "" {
 		t.Skip("boots virtual machines: run make test-vms")
 	}
-	known := []string{"compose-iscsi", "page-cache", "podman", "shared-disk", "upgrade", "volume-power-cuts"}
+	known := []string{"apparmor", "compose-iscsi", "page-cache", "podman", "selinux", "shared-disk", "upgrade", "volume-power-cuts"}
 	for _, s := range scenarios {
 		known = append(known, s.name)
 	}
