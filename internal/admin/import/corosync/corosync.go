@@ -22,7 +22,7 @@ const (
 // Config is what the import uses of a corosync.conf. The zero value has Corosync's defaults.
 type Config struct {
 	File     string
-	Sections map[string]int   // the line of each top-level section
+	Sections map[string]int   // the line of each top-level section or setting
 	Timers   map[string]Timer // token, token_coefficient and consensus, if they are set
 	Nodes    int              // in the nodelist
 }
@@ -59,6 +59,8 @@ func Read(file, text string) (Config, error) {
 			}
 		case line == "}" && len(open) > 0:
 			open = open[:len(open)-1]
+		case len(open) == 0 && isSetting && key == "compatibility": // the only setting outside a section, from Corosync 1
+			c.Sections[key] = number
 		case !isSetting || strings.Contains(line, "{") || len(open) == 0:
 			return Config{}, fmt.Errorf(`line %d: expected "NAME {", or inside a section "KEY: VALUE" or "}", alone on its line`, number)
 		case len(open) == 1 && open[0] == "totem" && (key == "token" || key == "token_coefficient" || key == "consensus"):

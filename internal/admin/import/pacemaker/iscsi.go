@@ -88,9 +88,22 @@ func (s *service) checkPort(name string, at netip.AddrPort) {
 	fmt.Fprintf(&s.body, "\ncheck %q {\ntcp = %q\n}\n", s.label("check", name), at)
 }
 
+func (r *resource) initiators() []string {
+	return slices.Sorted(strings.FieldsSeq(r.params.value("allowed_initiators")))
+}
+
+// admitted returns the initiators of a target. If it names none, they are those that each of its LUNs names. None means all.
+func (r *resource) admitted() []string {
+	luns := slices.DeleteFunc(ofKind(r.service.members, kindLUN), func(l *resource) bool { return l.params.value("target_iqn") != r.params.value("iqn") })
+	if len(r.initiators()) > 0 || len(luns) == 0 || slices.ContainsFunc(luns, func(l *resource) bool { return !slices.Equal(l.initiators(), luns[0].initiators()) }) {
+		return r.initiators()
+	}
+	return luns[0].initiators()
+}
+
 func (c *converter) target(s *service, r *resource, tid int, word func(name, value string) string) []string {
 	calls := []string{fmt.Sprintf("--mode target --op new --tid %d --targetname %s", tid, word("iqn", r.params.value("iqn")))}
-	for initiator := range strings.FieldsSeq(cmp.Or(strings.TrimSpace(r.params.value("allowed_initiators")), "ALL")) {
+	for initiator := range strings.FieldsSeq(cmp.Or(strings.Join(r.admitted(), " "), "ALL")) {
 		by := "address"
 		if kind, _, _ := strings.Cut(initiator, "."); oneOf(kind, "iqn eui naa") {
 			by = "name"
@@ -112,6 +125,9 @@ func (c *converter) target(s *service, r *resource, tid int, word func(name, val
 		c.tell(r.params["incoming_password"], convert.Otherwise, "a secret is not written to the spec. Put it into "+file)
 	}
 	if r.why == "" {
+		if len(r.initiators()) < len(r.admitted()) {
+			c.tell(r.element, convert.Otherwise, "all of its LUNs have the same allowed_initiators, so the target admits only those. Other initiators can no longer log in")
+		}
 		c.tell(r.element, convert.Otherwise, "a target of tgtd, which a lease can fence. SCSI reservations do not survive a failover")
 		c.carry(r, "the calls of tgtadm in service "+convert.Quote(s.name), "iqn", "allowed_initiators", "incoming_username", "portals")
 	}
@@ -120,13 +136,10 @@ func (c *converter) target(s *service, r *resource, tid int, word func(name, val
 
 func (c *converter) lun(s *service, r, target *resource, tid int, word func(name, value string) string) []string {
 	number, err := strconv.Atoi(r.params.value("lun"))
-	allowed := func(r *resource) []string {
-		return slices.Sorted(strings.FieldsSeq(r.params.value("allowed_initiators")))
-	}
 	switch {
 	case err != nil || number < 0:
 		r.refuse("its lun parameter is not a number")
-	case len(allowed(r)) > 0 && !slices.Equal(allowed(r), allowed(target)):
+	case len(r.initiators()) > 0 && !slices.Equal(r.initiators(), target.admitted()):
 		r.refuse("tgtd admits an initiator to all LUNs of a target, and this LUN has its own allowed_initiators. Give it a target of its own")
 	case cmp.Or(r.params.value("tgt_device_type"), "disk") != "disk":
 		r.refuse("only disks are converted")

@@ -220,7 +220,7 @@ func (c *converter) exports(s *service, last *resource, config string) (lines []
 	if len(dirs) == 0 {
 		// A file system that only holds the kernel server's state is the last choice.
 		for _, fs := range ofKind(s.members, kindFilesystem) {
-			if !fs.onlyExported && (home == "" || contains("/var/lib", home)) {
+			if !fs.isBindMount() && (home == "" || contains("/var/lib", home)) {
 				home = path.Clean(fs.params.value("directory"))
 			}
 		}

@@ -53,48 +53,6 @@ func (c *converter) process(s *service, r *resource) {
 	c.tell(r.element, f.kind, process+f.how)
 }
 
-// needsNoFencing reports whether r only changes the node in a way that may outlast a failure. A link into a volume may, because the volume is
-// fenced. A clone may, because it is active on the other nodes anyway.
-func (r *resource) needsNoFencing() bool {
-	switch agent := r.provider + ":" + r.agent; {
-	case !r.everywhere():
-		return agent == "heartbeat:symlink" && r.service.filesystemOf(r.params.value("target")).isVolume()
-	case r.afterProcess, slices.ContainsFunc(keys(r.params), func(name string) bool {
-		return isSecret(name, r.params.value(name)) || r.params.value(name) == cibSecret
-	}):
-		return false
-	default:
-		return oneOf(agent, "heartbeat:symlink heartbeat:Route") || agent == "heartbeat:Filesystem" && oneOf(r.params.value("fstype"), "nfs nfs4 cifs tmpfs")
-	}
-}
-
-// hooks converts an agent to a pair of hooks.
-func (c *converter) hooks(s *service, r *resource) {
-	how := "the hooks of service " + convert.Quote(s.name)
-	argv := []string{"/usr/bin/env", "OCF_ROOT=/usr/lib/ocf"}
-	for _, name := range keys(r.params) {
-		argv = append(argv, "OCF_RESKEY_"+name+"="+r.params.value(name))
-	}
-	var hooks []string
-	for _, h := range [][2]string{{"before-start", "start"}, {"after-stop", "stop"}} {
-		op := operation{meta: c.opDefaults}
-		for _, o := range c.operations(r) {
-			if o.Get("name") == h[1] {
-				op = o
-			}
-		}
-		limit := min(c.timeout(op, "the timeouts of hooks"), time.Hour)
-		hooks = append(hooks, fmt.Sprintf("hook %q {\nat = %q\nexec = %s\ntimeout = %s\n}", s.label("hook", h[1]+"-"+r.id), h[0],
-			convert.QuoteList(append(argv, fmt.Sprint("OCF_RESKEY_CRM_meta_timeout=", limit.Milliseconds()), "/usr/lib/ocf/resource.d/heartbeat/"+r.agent, h[1])), convert.Duration(limit)))
-	}
-	s.write(r, strings.Join(hooks, "\n\n"))
-	c.tell(r.element, convert.Otherwise, "hooks run the agent before the first process starts and after the last has stopped. It needs no power fencing, and is not monitored")
-	c.carry(r, how, keys(r.params)...)
-	for _, o := range c.operations(r) {
-		c.tellAll(o.element, convert.Otherwise, how+" take only the timeouts of start and stop")
-	}
-}
-
 // unit returns the systemd unit of a resource. systemd names the unit of an init script after the script, without the suffix .sh.
 func (r *resource) unit() string {
 	if r.class == "lsb" {
@@ -106,6 +64,9 @@ func (r *resource) unit() string {
 	return r.agent
 }
 
+// daemonAgents are widely used agents outside resource-agents whose start action only runs a server.
+const daemonAgents = "rabbitmq:rabbitmq-server heartbeat:haproxy"
+
 // agent returns the keys of a process that is an OCF agent.
 func (c *converter) agent(s *service, r *resource) (text string, f fate) {
 	agent, params := r.provider+":"+r.agent, map[string]string{}
@@ -116,8 +77,8 @@ func (c *converter) agent(s *service, r *resource) (text string, f fate) {
 		params[name] = e.Get("value")
 	}
 	switch class := cluster.ClassifyAgent(agent, params); {
-	case agent == "rabbitmq:rabbitmq-server": // it only starts the server
-		text = "effect = \"processes\"\n"
+	case !class.Known && oneOf(agent, daemonAgents):
+		text, f = "effect = \"processes\"\n", fate{convert.Otherwise, ", which needs no power fencing if your copy of the agent only starts the server, as the published one does"}
 	case class.Refused != "":
 		r.refuse("hanode cannot run " + agent + ", because " + class.Refused + ". Instead, " + class.Instead)
 	case class.Effect == cluster.EffectPersistent && r.everywhere():

@@ -285,6 +285,7 @@ func (c *converter) formServices() {
 		}
 	}
 	c.matchDevices()
+	c.matchExports()
 	byRoot, used := map[*resource]*service{}, map[string]bool{}
 	for _, r := range c.primitives {
 		if !r.placed() {

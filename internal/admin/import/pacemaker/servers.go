@@ -55,6 +55,22 @@ func (c *converter) omitHelpers() {
 	}
 }
 
+// matchExports keeps an export or an NFS server with the one file system that contains its directory, if that is on DRBD.
+func (c *converter) matchExports() {
+	filesystems := slices.DeleteFunc(ofKind(c.primitives, kindFilesystem), (*resource).everywhere)
+	for _, r := range slices.Concat(ofKind(c.primitives, kindExport), ofKind(c.primitives, kindNFSServer)) {
+		if r.everywhere() || !c.spend(len(c.primitives)) {
+			continue
+		}
+		found := slices.DeleteFunc(slices.Clone(filesystems), func(fs *resource) bool {
+			return !contains(fs.params.value("directory"), r.params.value("directory", "nfs_shared_infodir"))
+		})
+		if len(found) == 1 && slices.ContainsFunc(ofKind(c.primitives, kindDRBD), func(d *resource) bool { return d.root() == found[0].root() }) {
+			c.join(found[0], r)
+		}
+	}
+}
+
 // omitDisabled leaves out the programs at the end of a group that Pacemaker does not start, and that nothing else needs.
 func (c *converter) omitDisabled(s *service) {
 	for _, r := range slices.Backward(s.members[1:]) {

@@ -33,10 +33,18 @@ func (c *converter) matchDevices() {
 		if v := c.drbd.volumeAt(r.device()); byName[v.resource] != nil && r.device() != "" && !r.everywhere() {
 			r.replica = byName[v.resource]
 			r.replica.usage.named[v.number] = true
-			together(r.replica, r)
+			c.join(r.replica, r)
 		} else if len(replicas) == 1 && len(c.drbd.resources) == 0 && strings.HasPrefix(r.device(), "/dev/drbd") && !r.everywhere() {
-			together(replicas[0], r)
+			c.join(replicas[0], r)
 		}
+	}
+}
+
+// join puts r into the service of the resource that has its data, and reports that unless a constraint has done so.
+func (c *converter) join(data, r *resource) {
+	if data.root() != r.root() {
+		c.tell(r.element, convert.Otherwise, "no mandatory colocation keeps it with "+data.id+", but the import assumes that it needs that resource's data. Both are in one service, and move together")
+		together(data, r)
 	}
 }
 

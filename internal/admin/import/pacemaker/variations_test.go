@@ -86,7 +86,8 @@ func TestTheExportTableAndBindMounts(t *testing.T) {
 		{name: "Kerberos", resources: onVolume(data(), server), constraints: onDRBD, exports: "/srv/data *(sec=krb5)", want: list(comment, "exports:1 not-carried")},
 		{name: "a bind mount", resources: onVolume(data(), bind("bind"), server), constraints: onDRBD, exports: "/export *(fsid=0)\n/export/files/x *",
 			want: list(`Path = "/srv/data/files/x"; Pseudo = "/files/x"`, "there is no bind mount"), not: list(comment, "not-carried")},
-		{name: "one that a program may use", resources: onVolume(data(), bind("bind"), server, unit("x")), constraints: onDRBD, exports: "/export/files *", want: list(comment)},
+		{name: "one that a program may use", resources: onVolume(data(), bind("bind"), server, unit("x")), constraints: onDRBD, exports: "/export/files *",
+			want: list(`Path = "/srv/data/files"; Pseudo = "/export/files"`, "mount --bind"), not: list(comment)},
 		{name: "a read-only one", resources: onVolume(data(), bind("bind,ro"), server), constraints: onDRBD, exports: "/export/files *(rw)", want: list(comment)},
 	})
 }

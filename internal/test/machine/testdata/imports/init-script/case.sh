@@ -1,4 +1,4 @@
-# A daemon that has only an init script, listens on the address, and finds its files through a link. It needs a route and a cloned mount.
+# A daemon that has only an init script, listens on the address, and finds its files through a link and a bind mount. It needs a route and a cloned mount.
 arguments=config.crm
 prepare() {
   cat > /etc/init.d/shopd <<'END'
