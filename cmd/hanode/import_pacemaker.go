@@ -89,16 +89,22 @@ func runImportPacemaker(ctx context.Context, e *env, files []string, o importOpt
 	if o.diagnose {
 		return e.diagnosed(r.Nodes, findingDiagnostics(r.Findings), func() { e.Next("hanode import pacemaker " + strings.Join(files, " ")) })
 	}
-	return e.imported(&r.Result, findingDiagnostics(r.Findings), map[string]any{"nodes": r.Nodes, "steps": api.List[pacemaker.Step](r.Steps)}, func() {
+	return e.imported(&r.Result, findingDiagnostics(r.Findings), map[string]any{"nodes": r.Nodes, "steps": api.List[pacemaker.Step](r.Steps),
+		"later_steps": api.List[pacemaker.Step](r.Later)}, func() {
 		e.sayNodeNames(r.Nodes)
-		if len(r.Steps) > 0 {
-			e.Say("\nsteps of the migration:")
-		}
-		for i, s := range r.Steps {
-			e.Say("  %d. %s\n       %s", i+1, s.What, strings.Join(s.Commands, "\n       "))
-		}
+		e.saySteps("steps of the migration", r.Steps)
+		e.saySteps("steps for the services that are comments (run them only after you have corrected those services)", r.Later)
 		e.Next("save the spec to a file, then run hanode spec check FILE")
 	})
+}
+
+func (e *env) saySteps(heading string, steps []pacemaker.Step) {
+	if len(steps) > 0 {
+		e.Say("\n%s:", heading)
+	}
+	for i, s := range steps {
+		e.Say("  %d. %s\n       %s", i+1, s.What, strings.Join(s.Commands, "\n       "))
+	}
 }
 
 // untilCanceled returns the result of work that cannot be interrupted, or abandons it.

@@ -315,7 +315,7 @@ func (c *converter) fenceMode(s *service) {
 			why := "the effect of " + r.id + " can outlast its processes, which needs power fencing, and no fence device was converted for " + s.nodes[unfenced].name
 			if r.kind == kindGuest {
 				why += ". To run the virtual machine without one, see hanode spec example vm"
-			} else if r.kind == kindProcess && !cluster.ClassifyAgent(r.provider+":"+r.agent, nil).Known {
+			} else if r.kind == kindProcess && r.class == "ocf" && !cluster.ClassifyAgent(r.provider+":"+r.agent, nil).Known {
 				why = "hanode does not know the agent of " + r.id + ", so it needs power fencing, and no fence device was converted for " + s.nodes[unfenced].name +
 					`. If the agent only starts processes, set effect = "processes" and remove fence`
 			}

@@ -9,6 +9,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -43,6 +44,7 @@ type Result struct {
 	Nodes    []string
 	Findings []convert.Finding
 	Steps    []Step
+	Later    []Step // the steps of the services that are comments
 }
 
 // Step is manual work that precedes or follows "hanode apply".
@@ -79,7 +81,7 @@ type converter struct {
 	exportTable   []*tableExport
 	nfsCount      int // the services with NFS-Ganesha
 	targetCount   int // the services with tgtd
-	steps         []Step
+	steps, later  []Step
 	work          int // see spend
 }
 
@@ -105,6 +107,7 @@ func Import(in Input) (*Result, error) {
 	if len(c.primitives) > MaxResources {
 		return nil, fmt.Errorf("it has more than %d resources, which is the limit of one import", MaxResources)
 	}
+	c.refuseReferences()
 	c.omitHelpers()
 	c.readConstraints()
 	if c.work > maxWork {
@@ -140,7 +143,7 @@ func Import(in Input) (*Result, error) {
 	c.reportRest(in.CIB)
 	c.reportDRBD(in.DRBD)
 	c.reportExportTable()
-	r := &Result{Result: convert.Result{Spec: text, Told: convert.InOrder(c.told)}, Nodes: names(c.nodes), Findings: c.findings, Steps: c.steps}
+	r := &Result{Result: convert.Result{Spec: text, Told: convert.InOrder(c.told)}, Nodes: names(c.nodes), Findings: c.findings, Steps: c.steps, Later: c.later}
 	slices.SortStableFunc(r.Findings, func(a, b convert.Finding) int {
 		return cmp.Or(cmp.Compare(a.At.File, b.At.File), cmp.Compare(a.At.Line, b.At.Line))
 	})
@@ -180,6 +183,9 @@ func (c *converter) readNodes(given map[string]string) error {
 		}
 		taken := func(name string) bool { return slices.Contains(names(c.nodes), name) }
 		host, _, _ := strings.Cut(uname, ".")
+		if _, err := netip.ParseAddr(uname); err == nil {
+			host = uname
+		}
 		n := &node{uname: uname, name: cmp.Or(given[uname], convert.Name(host, "node", taken)), attributes: c.options("instance_attributes", e)}
 		if taken(n.name) {
 			return fmt.Errorf("two nodes would be named %s", convert.Printable(n.name))

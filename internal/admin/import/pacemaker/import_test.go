@@ -65,6 +65,9 @@ func render(r *Result) string {
 	for _, s := range r.Steps {
 		text += s.What + "\n  " + strings.Join(s.Commands, "\n  ") + "\n"
 	}
+	for _, s := range r.Later {
+		text += "later: " + s.What + "\nlater: " + strings.Join(s.Commands, "\nlater: ") + "\n"
+	}
 	return text
 }
 

@@ -62,7 +62,7 @@ func (c *converter) reportExportTable() {
 		case e.why != "":
 			f = missing(e.why)
 		case i >= 0:
-			f = fate{convert.Otherwise, "an export of NFS-Ganesha in service " + convert.Quote(e.users[i].name)}
+			f = fate{convert.Otherwise, "an export of NFS-Ganesha in service " + convert.Quote(e.users[i].name) + strings.TrimSuffix(". "+e.mountPath, ". ")}
 		case len(e.users) > 0:
 			f = ganeshaHasARoot
 		}
@@ -107,7 +107,10 @@ func (r *resource) clients() (out []client) {
 	for _, name := range keys(settings) {
 		text += " " + name + " = " + settings[name] + ";"
 	}
-	for name := range strings.FieldsSeq(strings.NewReplacer("[", "", "]", "").Replace(r.params.value("clientspec"))) {
+	for name := range strings.FieldsSeq(r.params.value("clientspec")) {
+		if strings.Contains(name, ":") { // in a host name, brackets are a wildcard
+			name = strings.NewReplacer("[", "", "]", "").Replace(name)
+		}
 		if addr, mask, ok := strings.Cut(name, "/"); ok && net.ParseIP(mask).To4() != nil {
 			if ones, total := net.IPMask(net.ParseIP(mask).To4()).Size(); total != 0 {
 				name = fmt.Sprintf("%s/%d", addr, ones)
@@ -116,7 +119,7 @@ func (r *resource) clients() (out []client) {
 		rank := rankHost
 		switch prefix, err := netip.ParsePrefix(name); {
 		case !nfsClient.MatchString(name) || strings.Contains(name, "/") && err != nil:
-			r.refuse("its clientspec is not a list of hosts and networks")
+			r.refuse("the import converts only clients that are hosts, networks, netgroups, or names with the wildcards * and ?")
 		case err == nil && prefix.Bits() == 0: // two halves mean the same in every version of NFS-Ganesha
 			rank, name = rankNetwork, map[bool]string{true: "0.0.0.0/1, 128.0.0.0/1", false: "::/1, 8000::/1"}[prefix.Addr().Is4()]
 		case err == nil:
@@ -235,6 +238,12 @@ func (c *converter) exports(s *service, last *resource, config string) (lines []
 		pseudo := dir
 		if root != "" && contains(root, dir) {
 			pseudo = path.Join("/", strings.TrimPrefix(dir, path.Clean(root)))
+		}
+		for _, e := range all {
+			if root != "" && c.spend(1) && path.Clean(e.params.value("directory")) == dir {
+				e.mountPath = "NFS-Ganesha has one root for all clients, so every client mounts it as SERVER:" + pseudo
+				c.tell(e.element, convert.Otherwise, e.mountPath)
+			}
 		}
 		lines = append(lines, fmt.Sprintf(`EXPORT { Export_Id = %d; Filesystem_Id = 1.1; Path = "%s"; Pseudo = "%s"; Access_Type = None; FSAL { Name = VFS; fsid_type = Major64; }`, i+1, s.unbound(dir), pseudo))
 		slices.SortStableFunc(clients[dir], func(a, b client) int { return a.rank - b.rank })

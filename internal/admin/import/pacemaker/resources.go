@@ -36,6 +36,7 @@ type resource struct {
 	routes                 []string          // of an address
 	instead                fate              // of kindRedundant
 	name                   string            // of its block
+	mountPath              string            // of an export next to one with fsid=0: how the report states its path
 	onlyExported           bool              // of a bind mount: no program but the NFS server uses it
 	checked                bool              // of a ping resource: it has become a check
 }
@@ -166,6 +167,19 @@ func (c *converter) readResources(in *element, parent *resource) {
 		c.primitives = append(c.primitives, r)
 		for p := r; p != nil; p = p.parent {
 			p.leaves = append(p.leaves, r)
+		}
+	}
+}
+
+// refuseReferences refuses the resources that a group names in an element that Pacemaker does not have. They would run without the group.
+func (c *converter) refuseReferences() {
+	for _, id := range keys(c.resources) {
+		for _, e := range c.resources[id].Children {
+			if g, r := c.resources[id], c.resources[e.Get("id")]; r != nil && r.element != e && g.Name == "group" && strings.HasSuffix(e.Name, "_ref") {
+				for _, p := range r.leaves {
+					p.refuse("the group " + id + " names it in " + e.Name + ", which is not valid in a CIB. Move the primitive into the group")
+				}
+			}
 		}
 	}
 }

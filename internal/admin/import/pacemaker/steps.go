@@ -9,9 +9,6 @@ import (
 
 // migrationSteps describes how to hand each service over, and how to copy the data of its volumes.
 func (c *converter) migrationSteps() {
-	if !slices.ContainsFunc(c.services, (*service).inSpec) {
-		return
-	}
 	// Pacemaker stops what depends on a disabled resource.
 	stranded, prerequisites := map[*resource][]*service{}, map[*service][]*relation{}
 	for _, rel := range c.relations {
@@ -19,19 +16,23 @@ func (c *converter) migrationSteps() {
 		if rel.score != infinity || rel.stopsOnly || len(thens) == 0 {
 			continue
 		}
-		if s := thens[0].service; s.blocked != "" {
-			for _, r := range rel.first.leaves {
-				stranded[r] = append(stranded[r], s)
-			}
-		} else if len(ofKind(thens, kindDRBD)) > 0 && len(ofKind(rel.first.leaves, kindDRBD)) < len(rel.first.leaves) {
+		s := thens[0].service
+		for _, r := range rel.first.leaves {
+			stranded[r] = append(stranded[r], s)
+		}
+		if len(ofKind(thens, kindDRBD)) > 0 && len(ofKind(rel.first.leaves, kindDRBD)) < len(rel.first.leaves) {
 			prerequisites[s] = append(prerequisites[s], rel)
 		}
 	}
 	alsoStops := func(resources ...*resource) string {
-		names := map[string]bool{}
-		for _, r := range resources {
-			for _, s := range stranded[r] {
-				names[oneLine(s.origin.id)] = true
+		names, seen := map[string]bool{}, map[*service]bool{resources[0].service: true}
+		for queue := slices.Clone(resources); len(queue) > 0; queue = queue[1:] {
+			for _, s := range stranded[queue[0]] {
+				if !seen[s] {
+					if seen[s], queue = true, append(queue, s.members...); s.blocked != "" {
+						names[oneLine(s.origin.id)] = true
+					}
+				}
 			}
 		}
 		if len(names) == 0 {
@@ -48,7 +49,19 @@ func (c *converter) migrationSteps() {
 			if len(s.volumes)+len(ofKind(s.members, kindDatabase)) > 0 {
 				apply = append(apply, "hanode wait "+s.name+" --for protected")
 			}
+		} else if s.blocked != "" && len(s.nodes) > 0 && len(s.volumes)+len(s.setup) > 0 {
+			steps := s.handover(prerequisites[s])
+			if slices.ContainsFunc(s.members, func(r *resource) bool { return r.why != "" }) {
+				steps[0].What += " The steps neither copy nor set up the resources that were not converted."
+			}
+			c.later = append(c.later, slices.Concat(steps, s.initScriptSteps(), s.setup)...)
 		}
+	}
+	if c.later != nil {
+		c.later = append(c.later, Step{"Apply the corrected spec.", []string{"hanode apply FILE"}})
+	}
+	if !slices.ContainsFunc(c.services, (*service).inSpec) {
+		return
 	}
 	for _, r := range c.primitives {
 		if r.everywhere() && (r.instead == ganeshaSuffices || r.instead == tgtdSuffices) {

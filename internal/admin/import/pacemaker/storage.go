@@ -22,6 +22,9 @@ func (r *resource) device() string {
 	return ""
 }
 
+// drbdDevice does not match a logical volume such as /dev/drbd-vg/data.
+var drbdDevice = lazyregexp.New(`^/dev/drbd(/|[^/]*$)`)
+
 // matchDevices finds the DRBD resource of each device that names it, and keeps the two together.
 func (c *converter) matchDevices() {
 	byName, replicas := map[string]*resource{}, ofKind(c.primitives, kindDRBD)
@@ -34,7 +37,9 @@ func (c *converter) matchDevices() {
 			r.replica = byName[v.resource]
 			r.replica.usage.named[v.number] = true
 			c.join(r.replica, r)
-		} else if len(replicas) == 1 && len(c.drbd.resources) == 0 && strings.HasPrefix(r.device(), "/dev/drbd") && !r.everywhere() {
+		} else if v.resource != "" && r.device() != "" && !r.everywhere() {
+			r.refuse("its device belongs to the DRBD resource " + v.resource + ", which no resource in the CIB manages. Write a volume block, and copy the data yourself")
+		} else if len(replicas) == 1 && len(c.drbd.resources) == 0 && drbdDevice.MatchString(r.device()) && !r.everywhere() {
 			c.join(replicas[0], r)
 		}
 	}
@@ -72,10 +77,10 @@ func (c *converter) storage(s *service) {
 		if oneOf(r.params.value("fstype"), "ocfs2 gfs2 gfs") && r.kind == kindFilesystem {
 			r.refuse("hanode has one active node, and cannot run a cluster file system such as OCFS2 or GFS2")
 		}
-		if r.why != "" || r.replica != nil || devicePath(device) == "" || len(replicas) == 0 && !strings.HasPrefix(device, "/dev/drbd") {
+		if r.why != "" || r.replica != nil || devicePath(device) == "" || len(replicas) == 0 && !drbdDevice.MatchString(device) {
 			continue
 		}
-		if len(replicas) == 1 && strings.HasPrefix(device, "/dev/drbd") {
+		if len(replicas) == 1 && drbdDevice.MatchString(device) {
 			use(r, replicas)
 			continue
 		}
@@ -91,9 +96,9 @@ func (c *converter) storage(s *service) {
 		case group >= 0 && len(below) > 0:
 			use(earlier[group], below)
 			r.replica = earlier[group].replica
-		case strings.HasPrefix(device, "/dev/drbd") && len(replicas) > 0:
+		case drbdDevice.MatchString(device) && len(replicas) > 0:
 			use(r, append(below, replicas...))
-		case strings.HasPrefix(device, "/dev/drbd"):
+		case drbdDevice.MatchString(device):
 			r.refuse("its device belongs to no colocated DRBD resource. Add DRBD's resource files to the command line")
 		default:
 			unknown = append(unknown, r)
@@ -153,6 +158,8 @@ func (r *resource) source() string {
 func (c *converter) refuseRawUse(r *resource, onDRBD bool) {
 	switch {
 	case r.kind == kindDRBD || r.replica != nil:
+	case r.kind == kindVolumeGroup && len(ofKind(r.earlier(), kindDRBD)) > 0:
+		r.refuse("it starts after DRBD, but no file system, LUN or virtual machine that the import converts is in its volume group")
 	case onDRBD && r.provider+":"+r.agent == "heartbeat:crypt":
 		r.refuse("a volume stores plain files, so the data would no longer be encrypted. Encrypt the file system that contains the volume's path on each node, and remove this resource")
 	case onDRBD && r.provider == "heartbeat" && oneOf(r.agent, "ZFS Raid1 mdraid vdo-vol"):

@@ -1,0 +1,34 @@
+package pacemaker
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestNoChangeIsSilent(t *testing.T) {
+	server, group := script("nfsd", "nfs-kernel-server"), ocf("vg", "heartbeat:LVM", "volgrpname=drbd-vg")
+	unknown := ocf("u", "local:unknown")
+	requireMeanings(t, []meaning{
+		{name: "a volume group whose name starts with drbd", resources: onVolume(group, data("device=/dev/drbd-vg/lv")), constraints: onDRBD, not: list(comment, "heartbeat:LVM")},
+		{name: "an unused volume group", resources: allFenced + onVolume(group, data()), constraints: onDRBD, want: list(comment, "is in its volume group")},
+		{name: "the device of another DRBD resource", resources: onVolume(data()) + ocf("o", "heartbeat:Filesystem", "device=/dev/drbd/by-res/other/0", "directory=/srv/o"), constraints: onDRBD,
+			want: list("DRBD resource other, which no resource"), not: list(`path = "/srv/o"`)},
+		{name: "the kernel's NFS server", resources: server, want: list(comment, "the effect of nfsd can outlast")},
+		{name: "its clone", resources: onVolume(data()) + wrap("clone", "k", server), constraints: onDRBD, want: list(comment, "a lease cannot stop the kernel's NFS server")},
+		{name: "a character class", resources: onVolume(data(), server), constraints: onDRBD, exports: "/srv/data web[0-9].x(rw)", want: list(comment), not: list("web0-9")},
+		{name: "an IPv6 client", resources: onVolume(data(), server), constraints: onDRBD, exports: "/srv/data [fd00::1](rw)", want: list("Clients = fd00::1;")},
+		{name: "a root for each client", resources: onVolume(data(), server), constraints: onDRBD, exports: "/srv/data/a h1(fsid=0)\n/srv/data/b h2(fsid=0)",
+			want: list("mounts it as SERVER:/srv/data/a\n", "mounts it as SERVER:/\n")},
+		{name: "a group of references", resources: unit("x") + wrap("group", "g", `<primitive_ref id="x"/>`), want: list(comment, "not valid in a CIB")},
+		{name: "steps for a comment", resources: onVolume(data(), unknown), constraints: onDRBD, want: list("later: rsync ", "later: hanode volume adopt g/data"), not: list("\n pcs ")},
+		{name: "an indirect dependent", resources: unit("x") + unit("y") + unknown, constraints: `<rsc_order first="x" then="y"/><rsc_order first="y" then="u"/>`,
+			want: list("Stop x in Pacemaker. This also stops what was not converted and depends on it: u.")},
+	})
+}
+
+func TestNodesThatAreNamedByAddress(t *testing.T) {
+	xml := strings.NewReplacer(`uname="a"`, `uname="192.0.2.1"`, `uname="b"`, `uname="192.0.2.2"`).Replace(document("", unit("x"), "", ""))
+	if got := strings.Join(mustImport(t, parse(t, xml, "")).Nodes, " "); got != "192-0-2-1 192-0-2-2 c" {
+		t.Errorf("the nodes are %s", got)
+	}
+}
