@@ -9,7 +9,10 @@ func TestNoChangeIsSilent(t *testing.T) {
 	server, group := script("nfsd", "nfs-kernel-server"), ocf("vg", "heartbeat:LVM", "volgrpname=drbd-vg")
 	unknown := ocf("u", "local:unknown")
 	requireMeanings(t, []meaning{
-		{name: "a volume group whose name starts with drbd", resources: onVolume(group, data("device=/dev/drbd-vg/lv")), constraints: onDRBD, not: list(comment, "heartbeat:LVM")},
+		{name: "a volume group whose name starts with drbd", resources: onVolume(group, data("device=/dev/drbd-vg/lv")), constraints: onDRBD,
+			want: list("lsblk -snro NAME /dev/drbd-vg/lv"), not: list(comment, "heartbeat:LVM")},
+		{name: "a volume group next to a mounted DRBD device", resources: onVolume(data(), group, ocf("o", "heartbeat:Filesystem", "device=/dev/drbd-vg/lv", "directory=/srv/o")),
+			constraints: onDRBD, res: "resource r0 { device /dev/drbd0; }", want: list(comment, "cannot determine whether its device is on DRBD")},
 		{name: "an unused volume group", resources: allFenced + onVolume(group, data()), constraints: onDRBD, want: list(comment, "is in its volume group")},
 		{name: "the device of another DRBD resource", resources: onVolume(data()) + ocf("o", "heartbeat:Filesystem", "device=/dev/drbd/by-res/other/0", "directory=/srv/o"), constraints: onDRBD,
 			want: list("DRBD resource other, which no resource"), not: list(`path = "/srv/o"`)},

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/hanode/hanode/internal/admin/import/convert"
+	"github.com/hanode/hanode/internal/admin/import/drbd"
 	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
@@ -90,12 +91,13 @@ func (c *converter) storage(s *service) {
 		if len(below) == 0 { // the order is missing, so only a resource without another user can be below
 			below = slices.DeleteFunc(slices.Clone(replicas), func(d *resource) bool { return d.usage.any() || len(d.earlier()) > 0 })
 		}
-		switch {
+		switch free := slices.DeleteFunc(slices.Clone(below), c.isFull); {
 		case group >= 0 && earlier[group].replica != nil:
 			r.replica = earlier[group].replica
-		case group >= 0 && len(below) > 0:
-			use(earlier[group], below)
+		case group >= 0 && len(free) > 0:
+			use(earlier[group], free)
 			r.replica = earlier[group].replica
+			s.verifyOnDRBD(r)
 		case drbdDevice.MatchString(device) && len(replicas) > 0:
 			use(r, append(below, replicas...))
 		case drbdDevice.MatchString(device):
@@ -119,7 +121,7 @@ func (c *converter) storage(s *service) {
 		}
 		r.replica = idle[slices.Index(sources, r.source())]
 		r.replica.usage.unnamed = 1
-		s.checks = append(s.checks, "lsblk -snro NAME "+shellWord(devicePath(r.device()))+" | grep ^drbd")
+		s.verifyOnDRBD(r)
 		c.tell(r.params["device"], convert.Otherwise, "the import assumes that this device is on DRBD, which nothing else uses. The first step verifies that. Other logical volumes are not copied")
 	}
 	for _, guest := range guests {
@@ -142,6 +144,17 @@ func (c *converter) storage(s *service) {
 	for _, r := range s.members {
 		c.refuseRawUse(r, len(replicas) > 0)
 	}
+}
+
+func (s *service) verifyOnDRBD(r *resource) {
+	s.checks = append(s.checks, "lsblk -snro NAME "+shellWord(devicePath(r.device()))+" | grep ^drbd")
+}
+
+// isFull reports whether DRBD's files show that the CIB names every volume of a resource directly.
+func (c *converter) isFull(r *resource) bool {
+	section := c.drbdSection(r)
+	return section != nil && len(r.usage.named) > 0 &&
+		!slices.ContainsFunc(slices.Concat(section.Find("volume"), section.Find("on", "volume")), func(v *drbd.Statement) bool { return !r.usage.named[v.Arg(1)] })
 }
 
 var indirectDevice = lazyregexp.New(`^/dev/(disk/by-(?:label|uuid)/[^/]+)$|^/dev/([^/]+)/[^/]+$`)
