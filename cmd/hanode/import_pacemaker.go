@@ -83,6 +83,8 @@ func runImportPacemaker(ctx context.Context, e *env, files []string, o importOpt
 	r, err := untilCanceled(ctx, func() (*pacemaker.Result, error) { return pacemaker.Import(in) })
 	if ctx.Err() != nil {
 		return errImportInterrupted
+	} else if errors.As(err, new(pacemaker.SizeError)) {
+		return &api.Error{Code: api.CodeInvalid, What: "cannot import " + in.File, Why: err.Error(), Do: "import a part of the resources at a time"}
 	} else if err != nil {
 		return &api.Error{Code: api.CodeInvalid, What: "cannot import " + in.File, Why: err.Error(), Do: "check --nodes, and " + exportCIB}
 	}

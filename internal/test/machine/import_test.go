@@ -86,6 +86,8 @@ func importAndFailOver(t *testing.T, dir string, packages []string) {
 		on := []*Machine{a}
 		if strings.HasPrefix(step.What, "On every node") {
 			on = append(on, b)
+		} else if strings.HasPrefix(step.What, "On the other nodes") {
+			on = []*Machine{b}
 		}
 		for _, m := range on {
 			for _, command := range step.Commands {

@@ -123,3 +123,11 @@ func TestWhatCrmshDropsOrRejectsIsNamed(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestAFinalPromptIsIgnored(t *testing.T) {
+	for _, prompt := range []string{"root@a:~# ", "[root@a ~]#"} {
+		if got := statements([]byte("primitive p Dummy\n" + prompt)); len(got) != 1 {
+			t.Errorf("%q: %v", prompt, got)
+		}
+	}
+}

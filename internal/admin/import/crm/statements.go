@@ -26,7 +26,7 @@ func (s statement) id() string {
 var (
 	prefix      = lazyregexp.New(`^(?:crm\([^)]*\)[a-z]*#\s*|(?:\[[^\]]*\][#$]|\S+[@:]\S* ?[#$]|[#$])?\s*(?:sudo\s+)?crm(?:\s+|$))(?:configure(?:\s+|$))?`)
 	color       = lazyregexp.New(`\x1b(?:\[[0-9;]*[mK]|\(B)`)
-	noEffect    = lazyregexp.New(`^(?:(?:commit|verify|end|up|cd|quit|exit|bye)(?: \.\.| force)?|show(?: .*)?|cib (?:new|commit|use) \S+|(?:INFO|WARNING): .*)?$`)
+	noEffect    = lazyregexp.New(`^(?:(?:commit|verify|end|up|cd|quit|exit|bye)(?: \.\.| force)?|show(?: .*)?|cib (?:new|commit|use) \S+|(?:INFO|WARNING): .*|(?:\[[^\]]*\]|[\w.-]+@\S*) ?[#$])?$`)
 	begins      = lazyregexp.New(`^(?:primitive|group|clone|ms|location|colocation|order|property|rsc_defaults|op_defaults)\s`)
 	continues   = lazyregexp.New(`^(?:params|op|meta|operations|utilization|attributes|rule)\s|^[\w-]+=`)
 	token       = lazyregexp.New(`(?:\\.|"(?:\\.|[^"\\])*"|'[^']*'|[^\s\pZ])+`)

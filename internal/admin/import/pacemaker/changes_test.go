@@ -8,7 +8,26 @@ import (
 func TestNoChangeIsSilent(t *testing.T) {
 	server, group := script("nfsd", "nfs-kernel-server"), ocf("vg", "heartbeat:LVM", "volgrpname=drbd-vg")
 	unknown := ocf("u", "local:unknown")
+	target := ocf("t", "heartbeat:iSCSITarget", "iqn=iqn.t")
+	lun := func(id, n string, more ...string) string {
+		return ocf(id, "heartbeat:iSCSILogicalUnit", append(more, "target_iqn=iqn.t", "lun="+n, "path=/dev/drbd"+n)...)
+	}
+	export := func(id, dir, options string) string {
+		return ocf(id, "heartbeat:exportfs", "directory="+dir, "clientspec=*", "options="+options)
+	}
 	requireMeanings(t, []meaning{
+		{name: "files below the mount point", resources: onVolume(data()), constraints: onDRBD, want: list("mv -T /srv/data /srv/data.before-hanode; fi\n mkdir", "On the other nodes of g")},
+		{name: "SCSI IDs with one WWID", resources: onVolume(target, lun("lun_www", "1"), lun("lun_sql", "2")), constraints: onDRBD, want: list("SCSI ID becomes"), not: list(comment, "scsi_id=lun")},
+		{name: "a LUN from LIO", resources: onVolume(target, lun("lun1", "1", "implementation=lio-t")), constraints: onDRBD, want: list("SCSI ID becomes"), not: list("scsi_id=lun")},
+		{name: "a server that a comment still needs", resources: onVolume(data(), export("e", "/srv/data", "rw")) + wrap("clone", "k", server) + export("other", "/home", "rw"), constraints: onDRBD,
+			want: list("replaces. This also stops what was not converted and depends on it: other.")},
+		{name: "a process before a file system", resources: onVolume(unit("x"), data()), constraints: onDRBD, want: list("mounted before all processes start")},
+		{name: "a device that DRBD does not have", resources: onVolume(data()), constraints: onDRBD, res: "resource r0 { device /dev/drbd10; }", want: list(comment, "give other devices")},
+		{name: "DRBD follows its group", resources: onVolume(data()), constraints: `<rsc_colocation rsc="ms" rsc-role="Master" with-rsc="g" score="INFINITY"/>`, not: list("is not colocated")},
+		{name: "a timer", resources: unit("x.timer"), want: list(comment, "only units of the type service")},
+		{name: "on-fail of a file system", resources: onVolume(strings.Replace(data(), "</primitive>", `<operations><op name="monitor" interval="20" on-fail="fence"/></operations></primitive>`, 1)),
+			constraints: onDRBD, want: list("does not apply on-fail=fence")},
+		{name: "a ban with a misprinted score", resources: unit("x"), constraints: location("x", "b", "–INFINITY"), want: list(comment)},
 		{name: "a volume group whose name starts with drbd", resources: onVolume(group, data("device=/dev/drbd-vg/lv")), constraints: onDRBD,
 			want: list("lsblk -snro NAME /dev/drbd-vg/lv"), not: list(comment, "heartbeat:LVM")},
 		{name: "a volume group next to a mounted DRBD device", resources: onVolume(data(), group, ocf("o", "heartbeat:Filesystem", "device=/dev/drbd-vg/lv", "directory=/srv/o")),

@@ -208,7 +208,9 @@ func (c *converter) relate() {
 
 func (c *converter) relateOne(rel *relation) fate {
 	firsts, thens := rel.first.members(), rel.then.members()
-	if len(firsts) == 0 || len(thens) == 0 {
+	if len(rel.first.leaves) == 0 || len(rel.then.leaves) == 0 {
+		return missing("it refers to a group or a clone that contains no primitive")
+	} else if len(firsts) == 0 || len(thens) == 0 {
 		return notNeeded("it refers to a fence device, a connectivity check or a clone that the spec does not need")
 	}
 	first, then := firsts[len(firsts)-1], thens[0]

@@ -114,6 +114,9 @@ func (c *converter) diagnoseMount(fs *resource) {
 		if !c.spend(1) {
 			return
 		}
+		if rel.binds() && slices.Contains(rel.then.leaves, fs.replica) && slices.Contains(rel.first.leaves, fs) {
+			colocated = true // DRBD follows the file system
+		}
 		if !rel.promoted || rel.score != infinity || !slices.Contains(rel.first.leaves, fs.replica) || len(rel.then.leaves) == 0 {
 			continue
 		}

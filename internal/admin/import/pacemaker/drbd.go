@@ -16,6 +16,7 @@ type drbdConfig struct {
 	common    *drbd.Statement
 	resources map[string]*drbd.Statement
 	devices   map[string]drbdVolume // by path
+	hasDevice map[string]bool       // by resource name
 	fates     map[*drbd.Statement]fate
 }
 
@@ -25,7 +26,8 @@ type drbdVolume struct{ resource, number string }
 func placeOf(s *drbd.Statement) keepalived.Place { return keepalived.Place{File: s.File, Line: s.Line} }
 
 func (c *converter) readDRBD(all []*drbd.Statement) {
-	d := drbdConfig{resources: map[string]*drbd.Statement{}, devices: map[string]drbdVolume{}, fates: map[*drbd.Statement]fate{}}
+	d := drbdConfig{hasDevice: map[string]bool{},
+		resources: map[string]*drbd.Statement{}, devices: map[string]drbdVolume{}, fates: map[*drbd.Statement]fate{}}
 	for _, s := range all {
 		switch {
 		case s.Name() == "common" && d.common == nil:
@@ -43,7 +45,7 @@ func (c *converter) readDRBD(all []*drbd.Statement) {
 					if i := slices.Index(device.Words, "minor"); i > 0 {
 						d.devices["/dev/drbd"+device.Arg(i+1)] = v
 					}
-					d.devices[device.Arg(1)] = v
+					d.devices[device.Arg(1)], d.hasDevice[v.resource] = v, true
 				}
 			}
 		}

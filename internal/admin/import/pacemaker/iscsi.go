@@ -36,6 +36,14 @@ func (r *resource) diskIdentity() (id, serial string) {
 	return cmp.Or(r.params.value("scsi_id"), r.id[:min(16, len(r.id))]), cmp.Or(r.params.value("scsi_sn"), fmt.Sprintf("%x", md5.Sum([]byte(r.id)))[:8])
 }
 
+var notHexadecimal = lazyregexp.New(`[^0-9a-f]`)
+
+// tgtWWID returns the part of the WWID that tgtd derives from a LUN's SCSI ID.
+func (r *resource) tgtWWID() string {
+	id, _ := r.diskIdentity()
+	return strings.TrimLeft(notHexadecimal.ReplaceAllString(strings.ToLower(id), "0"), "0")
+}
+
 // iscsi converts a target or a LUN. The last of them in a service becomes the process that serves all.
 func (c *converter) iscsi(s *service, r *resource) {
 	targets := ofKind(s.members, kindTarget)
@@ -166,6 +174,12 @@ func (c *converter) lun(s *service, r, target *resource, tid int, word func(name
 		v.copying = append(v.copying, copyDevice(shellWord(r.device()), file))
 	}
 	id, serial := r.diskIdentity()
+	implementation, kept := cmp.Or(r.params.value("implementation"), target.params.value("implementation")), "the same SCSI ID and serial number"
+	collides := func(o *resource) bool { return o != r && o.tgtWWID() == r.tgtWWID() }
+	if implementation != "tgt" && (implementation != "" || c.spend(len(c.primitives)) && slices.ContainsFunc(ofKind(c.primitives, kindLUN), collides)) {
+		id = fmt.Sprintf("%x", md5.Sum([]byte(target.params.value("iqn")+" "+r.id)))[:16]
+		kept = "the same serial number. Its SCSI ID becomes " + id + ", because tgtd derives the WWID from the hexadecimal digits of that ID"
+	}
 	identity := "scsi_id=" + word("scsi_id", id) + ",scsi_sn=" + word("scsi_sn", serial)
 	for _, name := range []string{"vendor_id", "product_id"} {
 		if value := r.params.value(name); value != "" {
@@ -175,8 +189,8 @@ func (c *converter) lun(s *service, r, target *resource, tid int, word func(name
 	call := func(op, rest string) string {
 		return fmt.Sprintf("--mode logicalunit --op %s --tid %d --lun %d %s", op, tid, number, rest)
 	}
-	how := "tgtd serves the data of " + r.device() + " from the replicated file " + file + ", with the same SCSI ID and serial number"
-	if cmp.Or(r.params.value("implementation"), target.params.value("implementation")) != "tgt" {
+	how := "tgtd serves the data of " + r.device() + " from the replicated file " + file + ", with " + kept
+	if implementation != "tgt" {
 		how += ". If the target was not tgt, initiators see a new vendor and WWID once, so update multipath and /dev/disk/by-id paths"
 	}
 	c.tell(r.element, convert.Otherwise, how)

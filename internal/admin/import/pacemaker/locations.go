@@ -127,6 +127,9 @@ func (c *converter) nodeScores(e *element, services []*service) map[*node]int {
 			c.tellAll(e, convert.Missing, e.Get("node")+" is not a cluster node")
 		case !ok:
 			c.tellAll(e, convert.Missing, "its score is not a number")
+			for _, s := range services {
+				s.block(e, "the score of a location constraint is not a number, and it may be a ban")
+			}
 		default:
 			scores[n] = points
 			c.tell(e, convert.Carried, how)

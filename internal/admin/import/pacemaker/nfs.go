@@ -153,7 +153,7 @@ func (c *converter) nfs(s *service, r *resource) {
 	}
 	listen := netip.IPv6Unspecified()
 	if addresses := s.addresses(); c.nfsCount > 1 && len(addresses) != 1 {
-		r.refuse("several NFS servers can share a node only if each has exactly one address")
+		r.refuse("several NFS servers can share a node only if each has exactly one address. This applies to all exports of its service")
 	} else if c.nfsCount > 1 {
 		listen = addresses[0]
 	}
@@ -181,7 +181,7 @@ func (c *converter) nfs(s *service, r *resource) {
 		convert.QuoteList([]string{"/usr/bin/ganesha.nfsd", "-F", "-L", "STDERR", "-f", config, "-p", "/run/ganesha-" + s.name + ".pid"})))
 	s.processes[r] = true
 	s.checkPort("nfs", netip.AddrPortFrom(listen, 2049))
-	s.setup = append(s.setup, Step{"On every node of " + s.name + ", set up NFS-Ganesha. The kernel's NFS server must be stopped and disabled.", commands})
+	s.setup = append(s.setup, Step{"On every node of " + s.name + ", set up NFS-Ganesha. The kernel's NFS server must be stopped and disabled before you apply the spec.", commands})
 }
 
 // exports returns the lines of the EXPORT blocks, and the file system that contains them. It refuses last if an export cannot be converted.
@@ -232,7 +232,7 @@ func (c *converter) exports(s *service, last *resource, config string) (lines []
 			return nil, ""
 		}
 		dirs = []string{home}
-		c.tell(last.element, convert.Missing, "the import has found no export, so "+config+" admits no client. Add /etc/exports to the command line")
+		c.tell(last.element, convert.Missing, "the import has found none of its exports, so "+config+" admits no client. Import again with the /etc/exports that lists them")
 	}
 	for i, dir := range dirs {
 		pseudo := dir

@@ -23,6 +23,9 @@ func (c *converter) process(s *service, r *resource) {
 		if strings.Contains(unit, "/") {
 			r.refuse("systemd has units only for the init scripts in /etc/init.d. Install the script there, or write a process with start")
 		}
+		if !strings.HasSuffix(unit, ".service") {
+			r.refuse("hanode runs only units of the type service, because it fences their processes")
+		}
 		if text = "systemd = " + convert.Quote(unit) + "\n"; r.class != "systemd" {
 			f = fate{convert.Otherwise, ", which runs the systemd unit of the same name. hanode apply refuses a unit that leaves no process running"}
 		}
@@ -158,7 +161,11 @@ func (c *converter) operations(r *resource) (out []operation) {
 
 func (c *converter) skipOperations(r *resource, why string) {
 	for _, o := range c.operations(r) {
-		c.tellAll(o.element, convert.NotNeeded, why)
+		if v, _ := o.setting("on-fail"); o.monitors() && v != "" && v != "restart" {
+			c.tellAll(o.element, convert.Otherwise, why+", and does not apply on-fail="+v)
+		} else {
+			c.tellAll(o.element, convert.NotNeeded, why)
+		}
 	}
 }
 

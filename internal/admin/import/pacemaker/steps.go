@@ -65,6 +65,11 @@ func (c *converter) migrationSteps() {
 	}
 	for _, r := range c.primitives {
 		if r.everywhere() && (r.instead == ganeshaSuffices || r.instead == tgtdSuffices) {
+			for _, user := range c.primitives { // they need the server even without a constraint
+				if oneOf(user.agent, map[fate]string{ganeshaSuffices: "exportfs", tgtdSuffices: "iSCSITarget"}[r.instead]) && user.service != nil && c.spend(1) {
+					stranded[r] = append(stranded[r], user.service)
+				}
+			}
 			c.steps = append(c.steps, Step{"Stop " + oneLine(r.id) + ", which the new server replaces." + alsoStops(r), []string{disable(shellWord(r.clone().id))}})
 		}
 	}

@@ -23,8 +23,15 @@ func (r *resource) device() string {
 	return ""
 }
 
-// drbdDevice does not match a logical volume such as /dev/drbd-vg/data.
-var drbdDevice = lazyregexp.New(`^/dev/drbd(/|[^/]*$)`)
+var (
+	drbdDevice     = lazyregexp.New(`^/dev/drbd(/|[^/]*$)`) // not a logical volume such as /dev/drbd-vg/data
+	numberedDevice = lazyregexp.New(`^/dev/drbd\d+$`)
+)
+
+// hasUnknownDevices reports whether the given files name no device of a DRBD resource.
+func (c *converter) hasUnknownDevices(r *resource) bool {
+	return !c.drbd.hasDevice[r.drbdName().Get("value")]
+}
 
 // matchDevices finds the DRBD resource of each device that names it, and keeps the two together.
 func (c *converter) matchDevices() {
@@ -79,6 +86,10 @@ func (c *converter) storage(s *service) {
 			r.refuse("hanode has one active node, and cannot run a cluster file system such as OCFS2 or GFS2")
 		}
 		if r.why != "" || r.replica != nil || devicePath(device) == "" || len(replicas) == 0 && !drbdDevice.MatchString(device) {
+			continue
+		}
+		if len(replicas) > 0 && numberedDevice.MatchString(device) && !slices.ContainsFunc(replicas, c.hasUnknownDevices) {
+			r.refuse("DRBD's files give other devices to the DRBD resources of its service")
 			continue
 		}
 		if len(replicas) == 1 && drbdDevice.MatchString(device) {
@@ -263,7 +274,13 @@ func (c *converter) filesystem(s *service, fs *resource) {
 	dir := path.Clean(fs.params.value("directory"))
 	v := c.addVolume(s, fs, fs.replica, path.Base(dir), dir)
 	old := "/mnt/drbd-" + s.name + "-" + v.name
-	v.copying = []string{"mkdir -p " + old, "mount -o " + shellWord(source) + " " + shellWord(devicePath(fs.device())) + " " + old,
+	// The mount may have hidden older files. mv fails if the directory is still mounted.
+	aside := fmt.Sprintf(`if [ -n "$(ls -A %s 2>/dev/null)" ]; then mv -T %[1]s %s; fi`, shellWord(dir), shellWord(dir+".before-hanode"))
+	s.setup = append(s.setup, Step{"On the other nodes of " + s.name + ", move any old files out of the mount point, which must be empty.", []string{aside}})
+	if fs.afterProcess {
+		c.tell(fs.element, convert.Otherwise, "a volume is mounted before all processes start, including those that Pacemaker starts before this file system")
+	}
+	v.copying = []string{aside, "mkdir -p " + old, "mount -o " + shellWord(source) + " " + shellWord(devicePath(fs.device())) + " " + old,
 		"rsync -aHAXS --numeric-ids --exclude=/lost+found " + old + "/ " + shellWord(dir+"/"), "umount " + old}
 	c.tell(fs.element, convert.Otherwise, v.String()+", which replicates files and is mounted with nosuid and nodev. Copy the data once, as the steps below show")
 	c.tell(fs.params["directory"], convert.Carried, "path of "+v.String())

@@ -9,6 +9,7 @@ stop) start-stop-daemon --stop --oknodo --exec /bin/busybox ;;
 esac
 END
   chmod 755 /etc/init.d/shopd; mkdir -p /var/cache/shop
+  mkdir -p /srv/shop/pages; echo hidden > /srv/shop/pages/old # from before DRBD
   systemctl daemon-reload
 }
 fill() {
@@ -18,4 +19,4 @@ fill() {
   chmod 755 cgi-bin/*
 }
 put() { [ "$(curl -fsm 5 http://10.77.0.51/cgi-bin/ready)" = ready ]; [ "$(curl -fsm 5 "http://10.77.0.51/cgi-bin/put?$1")" = written ]; }
-get() { [ "$(curl -fsm 5 http://10.77.0.51/0)" = initial ]; [ "$(curl -fsm 5 http://10.77.0.51/$1)" = $1 ]; }
+get() { if curl -fsm 5 http://10.77.0.51/old; then exit 1; fi; [ "$(curl -fsm 5 http://10.77.0.51/0)" = initial ]; [ "$(curl -fsm 5 http://10.77.0.51/$1)" = $1 ]; }
