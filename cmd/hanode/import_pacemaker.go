@@ -83,10 +83,8 @@ func runImportPacemaker(ctx context.Context, e *env, files []string, o importOpt
 	r, err := untilCanceled(ctx, func() (*pacemaker.Result, error) { return pacemaker.Import(in) })
 	if ctx.Err() != nil {
 		return errImportInterrupted
-	} else if errors.As(err, new(pacemaker.SizeError)) {
-		return &api.Error{Code: api.CodeInvalid, What: "cannot import " + in.File, Why: err.Error(), Do: "import a part of the resources at a time"}
 	} else if err != nil {
-		return &api.Error{Code: api.CodeInvalid, What: "cannot import " + in.File, Why: err.Error(), Do: "check --nodes, and " + exportCIB}
+		return &api.Error{Code: api.CodeInvalid, What: "cannot import " + in.File, Why: err.Error(), Do: "if it is too large, import a part of the resources. Otherwise check --nodes, and " + exportCIB}
 	}
 	if o.diagnose {
 		return e.diagnosed(r.Nodes, findingDiagnostics(r.Findings), func() { e.Next("hanode import pacemaker " + strings.Join(files, " ")) })
@@ -94,19 +92,17 @@ func runImportPacemaker(ctx context.Context, e *env, files []string, o importOpt
 	return e.imported(&r.Result, findingDiagnostics(r.Findings), map[string]any{"nodes": r.Nodes, "steps": api.List[pacemaker.Step](r.Steps),
 		"later_steps": api.List[pacemaker.Step](r.Later)}, func() {
 		e.sayNodeNames(r.Nodes)
-		e.saySteps("steps of the migration", r.Steps)
-		e.saySteps("steps for the services that are comments (run them only after you have corrected those services)", r.Later)
+		headings := []string{"steps of the migration", "steps for the services that are comments (first correct those services, and afterwards apply the spec)"}
+		for k, steps := range [][]pacemaker.Step{r.Steps, r.Later} {
+			if len(steps) > 0 {
+				e.Say("\n%s:", headings[k])
+			}
+			for i, s := range steps {
+				e.Say("  %d. %s\n       %s", i+1, s.What, strings.Join(s.Commands, "\n       "))
+			}
+		}
 		e.Next("save the spec to a file, then run hanode spec check FILE")
 	})
-}
-
-func (e *env) saySteps(heading string, steps []pacemaker.Step) {
-	if len(steps) > 0 {
-		e.Say("\n%s:", heading)
-	}
-	for i, s := range steps {
-		e.Say("  %d. %s\n       %s", i+1, s.What, strings.Join(s.Commands, "\n       "))
-	}
 }
 
 // untilCanceled returns the result of work that cannot be interrupted, or abandons it.

@@ -105,7 +105,7 @@ func Import(in Input) (*Result, error) {
 	c.readExportTable(in.Exports)
 	c.readResources(c.config.Child("resources"), nil)
 	if len(c.primitives) > MaxResources {
-		return nil, SizeError{fmt.Errorf("it has more than %d resources, which is the limit of one import", MaxResources)}
+		return nil, fmt.Errorf("it has more than %d resources, which is the limit of one import", MaxResources)
 	}
 	c.refuseReferences()
 	c.omitHelpers()
@@ -153,10 +153,7 @@ func Import(in Input) (*Result, error) {
 // maxWork bounds what references can multiply a small file into.
 const maxWork = 2_000_000
 
-// SizeError says that a setup is too large for one import.
-type SizeError struct{ error }
-
-var errTooComplex error = SizeError{errors.New("its templates, references and constraint sets expand to more than one import can handle")}
+var errTooComplex = errors.New("its templates, references and constraint sets expand to more than one import can handle")
 
 // spend counts n units of work, and reports whether the import can continue.
 func (c *converter) spend(n int) bool {

@@ -26,6 +26,8 @@ const noWriteCache = "mode_page=8:0:18:0x10:0:0xff:0xff:0:0:0xff:0xff:0xff:0xff:
 // tgtWord matches what tgtadm receives unchanged as one argument or as one of its --params.
 var tgtWord = lazyregexp.New(`^[A-Za-z0-9_/.:@+\[][A-Za-z0-9_/.:@+\[\]-]*$`)
 
+var notHexadecimal = lazyregexp.New(`[^0-9a-f]`)
+
 var iscsiParameters = byName(map[string]fate{
 	"implementation tid lio_iblock liot_bstype tgt_bstype tgt_bsoflags tgt_bsopts": notNeeded("tgtd serves a file, and writes it to disk before it acknowledges a write"),
 	"additional_parameters": missing("add the settings to the calls of tgtadm in the process tgtd"),
@@ -35,8 +37,6 @@ var iscsiParameters = byName(map[string]fate{
 func (r *resource) diskIdentity() (id, serial string) {
 	return cmp.Or(r.params.value("scsi_id"), r.id[:min(16, len(r.id))]), cmp.Or(r.params.value("scsi_sn"), fmt.Sprintf("%x", md5.Sum([]byte(r.id)))[:8])
 }
-
-var notHexadecimal = lazyregexp.New(`[^0-9a-f]`)
 
 // tgtWWID returns the part of the WWID that tgtd derives from a LUN's SCSI ID.
 func (r *resource) tgtWWID() string {

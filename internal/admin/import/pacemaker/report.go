@@ -101,9 +101,6 @@ var containers = map[string]string{
 	"utilization": "primitive template node",
 }
 
-// defaultAttributes have the same effect as their absence.
-const defaultAttributes = "require-all=true symmetrical=true sequential=true ordering=group resource-discovery=always start-delay=0 start-delay=0s"
-
 // reportRest reports every element that the conversion has not handled, and every attribute that it has not read.
 func (c *converter) reportRest(root *element) {
 	root.Walk(func(e *element) bool {
@@ -126,7 +123,7 @@ func (c *converter) reportRest(root *element) {
 			return false
 		}
 		for _, a := range e.Attrs {
-			if !a.Read && oneOf(a.Name+"="+a.Value, defaultAttributes) {
+			if !a.Read && oneOf(a.Name+"="+a.Value, "require-all=true symmetrical=true sequential=true ordering=group resource-discovery=always start-delay=0 start-delay=0s") {
 				c.add(c.at(e), convert.NotNeeded, "attribute "+a.Name+" of "+describe(e), "it selects the default")
 			} else if !a.Read && a.Name != "id" && a.Name != "description" {
 				c.add(c.at(e), convert.Missing, "attribute "+a.Name+" of "+describe(e), "hanode has no equivalent of this attribute")

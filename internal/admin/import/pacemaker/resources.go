@@ -175,10 +175,8 @@ func (c *converter) readResources(in *element, parent *resource) {
 func (c *converter) refuseReferences() {
 	for _, id := range keys(c.resources) {
 		for _, e := range c.resources[id].Children {
-			if g, r := c.resources[id], c.resources[e.Get("id")]; r != nil && r.element != e && g.Name == "group" && strings.HasSuffix(e.Name, "_ref") {
-				for _, p := range r.leaves {
-					p.refuse("the group " + id + " names it in " + e.Name + ", which is not valid in a CIB. Move the primitive into the group")
-				}
+			if g, r := c.resources[id], c.resources[e.Get("id")]; r != nil && g.Name == "group" && strings.HasSuffix(e.Name, "_ref") {
+				r.refuse("the group " + id + " names it in " + e.Name + ", which is not valid in a CIB. Move the primitive into the group")
 			}
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/hanode/hanode/internal/admin/import/convert"
 )
 
-var errTooLarge error = SizeError{fmt.Errorf("its spec would be larger than %s, which is the limit", spec.FormatSize(spec.MaxSource))}
+var errTooLarge = fmt.Errorf("its spec would be larger than %s, which is the limit. Import a part of the resources", spec.FormatSize(spec.MaxSource))
 
 // writeSpec assembles the spec. A service that the parser rejects, or that needs a service that is a comment, becomes a comment itself.
 func (c *converter) writeSpec(clusterBlock string) (string, error) {

@@ -57,9 +57,6 @@ func (c *converter) migrationSteps() {
 			c.later = append(c.later, slices.Concat(steps, s.initScriptSteps(), s.setup)...)
 		}
 	}
-	if c.later != nil {
-		c.later = append(c.later, Step{"Apply the corrected spec.", []string{"hanode apply FILE"}})
-	}
 	if !slices.ContainsFunc(c.services, (*service).inSpec) {
 		return
 	}

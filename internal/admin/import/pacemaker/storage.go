@@ -28,11 +28,6 @@ var (
 	numberedDevice = lazyregexp.New(`^/dev/drbd\d+$`)
 )
 
-// hasUnknownDevices reports whether the given files name no device of a DRBD resource.
-func (c *converter) hasUnknownDevices(r *resource) bool {
-	return !c.drbd.hasDevice[r.drbdName().Get("value")]
-}
-
 // matchDevices finds the DRBD resource of each device that names it, and keeps the two together.
 func (c *converter) matchDevices() {
 	byName, replicas := map[string]*resource{}, ofKind(c.primitives, kindDRBD)
@@ -79,6 +74,7 @@ func (c *converter) storage(s *service) {
 		user.replica = candidates[max(0, slices.IndexFunc(candidates, func(r *resource) bool { return !r.usage.any() }))]
 		user.replica.usage.unnamed++
 	}
+	hasUnknownDevices := func(r *resource) bool { return !c.drbd.hasDevice[r.drbdName().Get("value")] }
 	var unknown []*resource
 	for _, r := range s.members {
 		device := r.device()
@@ -88,7 +84,7 @@ func (c *converter) storage(s *service) {
 		if r.why != "" || r.replica != nil || devicePath(device) == "" || len(replicas) == 0 && !drbdDevice.MatchString(device) {
 			continue
 		}
-		if len(replicas) > 0 && numberedDevice.MatchString(device) && !slices.ContainsFunc(replicas, c.hasUnknownDevices) {
+		if len(replicas) > 0 && numberedDevice.MatchString(device) && !slices.ContainsFunc(replicas, hasUnknownDevices) {
 			r.refuse("DRBD's files give other devices to the DRBD resources of its service")
 			continue
 		}
