@@ -174,7 +174,7 @@ var mayImport = map[string][]string{
 		"internal/daemon/moves", "internal/daemon/admit"},
 	"internal/daemon/operate/members": {"cluster", "failover", "replication/loss", "internal/api", "internal/base/pki",
 		"internal/daemon/operate/services", "internal/daemon/commit", "internal/daemon/inventory", "internal/daemon/membership", "internal/daemon/preflight",
-		"internal/daemon/snapshot", "internal/daemon/status", "internal/daemon/admit", "internal/daemon/moves"},
+		"internal/daemon/snapshot", "internal/daemon/status", "internal/daemon/admit", "internal/daemon/moves", "internal/daemon/disks"},
 
 	"internal/daemon/operate/upkeep": {"cluster", "failover", "replication/loss", "internal/api", "internal/base/pki", "internal/daemon/commit",
 		"internal/daemon/inventory", "internal/daemon/local", "internal/daemon/membership", "internal/daemon/peers", "internal/daemon/snapshot",
