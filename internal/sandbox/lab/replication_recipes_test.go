@@ -58,9 +58,10 @@ func connectMariaDB(b *dbBed, address string) (recipeClient, error) {
 	return mariaDBClient{sql.OpenDB(connector)}, nil
 }
 
-// The result of "insert ... returning" is complete only when the commit has returned.
+// The result of "insert ... returning" is complete only when the commit has returned. A session that connected before hanode set
+// server_id keeps the old value, so only the global one identifies the server.
 func (c mariaDBClient) insert(id int64) (server string, err error) {
-	column, err := c.column(fmt.Sprintf("insert into acks values (%d) returning concat(@@server_id, ' ', uuid_short() >> 24)", id))
+	column, err := c.column(fmt.Sprintf("insert into acks values (%d) returning concat(@@global.server_id, ' ', uuid_short() >> 24)", id))
 	if err != nil {
 		return "", err
 	}
