@@ -92,6 +92,14 @@ func runSyntax(s string) (string, *wrong) {
 // system are directories that nothing may be mounted over; below the first three nothing at all.
 var system = []string{"/proc", "/sys", "/dev", "/", "/bin", "/boot", "/etc", "/home", "/lib", "/lib64", "/mnt", "/opt", "/root", "/run", "/sbin", "/srv", "/tmp", "/usr", "/var", "/var/lib", "/var/log", "/var/run"}
 
+// WhyNotMountPoint returns why a directory cannot be the path of a volume or a disk, or "".
+func WhyNotMountPoint(dir string) string {
+	if _, w := mountSyntax(dir); w != nil {
+		return w.what
+	}
+	return ""
+}
+
 func mountSyntax(s string) (string, *wrong) {
 	c, w := pathSyntax(s)
 	if w != nil {

@@ -61,6 +61,7 @@ func Read(file, text string) (Config, error) {
 			open = open[:len(open)-1]
 		case len(open) == 0 && isSetting && key == "compatibility": // the only setting outside a section, from Corosync 1
 			c.Sections[key] = number
+		case len(open) == 1 && open[0] == "compatibility" && !strings.ContainsAny(line, "{}"): // Corosync 1 and 2 skip a word without a value
 		case !isSetting || strings.Contains(line, "{") || len(open) == 0:
 			return Config{}, fmt.Errorf(`line %d: expected "NAME {", or inside a section "KEY: VALUE" or "}", alone on its line`, number)
 		case len(open) == 1 && open[0] == "totem" && (key == "token" || key == "token_coefficient" || key == "consensus"):

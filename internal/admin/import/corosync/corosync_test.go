@@ -14,6 +14,7 @@ func TestTimeouts(t *testing.T) {
 	}{
 		{"totem {|}", 1, 3000, 3600},
 		{"compatibility: whitetank|totem {|token: 5000|}", 2, 5000, 6000},
+		{"totem {|token: 5000|}|compatibility {|none|}", 2, 5000, 6000},
 		{"totem {|}", 3, 3650, 4380},
 		{"totem {|}" + fourNodes, 2, 4300, 5160},
 		{"totem {|token_coefficient: 0|}" + fourNodes, 4, 3000, 3600},

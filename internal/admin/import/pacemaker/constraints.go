@@ -144,6 +144,9 @@ func (c *converter) addRelations(e, set *element, firsts, thens []operand) {
 			rel := &relation{element: e, first: first.resource, then: then.resource, order: e.Name == "rsc_order", promoted: isPromoted(first.role) || first.role == "promote"}
 			if rel.order {
 				rel.readOrder(set, first.role, then.role)
+				if set == nil && first.clone() == nil && first.id == e.Get("first") && e.Get("require-all") != "" {
+					c.add(c.at(e), convert.NotNeeded, "attribute require-all of "+describe(e), "it applies only to clones and sets")
+				}
 			} else {
 				rel.readColocation(set, first.role, then.role)
 			}
@@ -265,7 +268,9 @@ func (c *converter) relateOne(rel *relation) fate {
 		}
 		return fate{convert.Carried, "requires in service " + name}
 	case rel.score == infinity:
-		b.block(rel.element, "it is a clone that may run only next to "+a.name)
+		if !then.promotable() { // which is a comment anyway, and of which the constraint may bind only one role
+			b.block(rel.element, "it is a clone that may run only next to "+a.name)
+		}
 		return missing("a service that runs everywhere cannot follow one that runs on one node")
 	case first.everywhere() || then.everywhere():
 		return missing("a service that runs everywhere cannot be kept apart from another. List different nodes for them")

@@ -142,7 +142,7 @@ func TestNFS(t *testing.T) {
 		{name: "Kerberos", resources: onVolume(data(), export("e", "options=sec=krb5p"), server), constraints: onDRBD, want: list(comment, "export option sec")},
 		{name: "a cloned server and root", resources: wrap("clone", "k", script("d", "nfs-kernel-server")) + wrap("clone", "k2", export("root", "fsid=0", "directory=/srv")) + onVolume(data(), export("e")),
 			constraints: onDRBD + `<rsc_order first="k2" then="g"/><rsc_colocation rsc="g" with-rsc="k" score="INFINITY"/>`, want: list(`Pseudo = "/data/files"`), not: list(comment, "not-carried", `Path = "/srv"`)},
-		{name: "exports outside the CIB", resources: onVolume(data(), server), constraints: onDRBD, want: list("not-carried primitive nfsd: the import has found none of its exports"), not: list("CLIENT {", comment)},
+		{name: "exports outside the CIB", resources: onVolume(data(), server), constraints: onDRBD, want: list(comment, "the import has found no export of nfsd"), not: list("CLIENT {")},
 		{name: "two servers", resources: onVolume(data(), export("e"), ip) + other, constraints: onDRBD + strings.NewReplacer(`"ms"`, `"ms2"`, `"g"`, `"h"`).Replace(onDRBD),
 			want: list("Bind_addr = 192.0.2.5;", `tcp = "192.0.2.6:2049"`), not: list(comment)},
 		{name: "text stays text", resources: onVolume(data(), export("e", "directory=/srv/data/x&quot;; Access_Type = RW")), constraints: onDRBD, want: list(comment)},

@@ -26,7 +26,7 @@ func (c *converter) diagnose() {
 		}
 	}
 	for _, s := range c.services {
-		if len(s.nodes) < min(2, len(c.nodes)) && !s.members[0].everywhere() && s.members[0].Name != "bundle" {
+		if len(s.nodes) < min(2, len(c.nodes)) && !s.unknownHost && !s.members[0].everywhere() && s.members[0].Name != "bundle" {
 			c.find(c.at(s.origin.element), risky, s.origin.id+" may run on fewer than two cluster nodes, so it cannot fail over", "review its location constraints and DRBD hosts")
 		}
 		for _, r := range s.members {

@@ -2,6 +2,7 @@ package pacemaker
 
 import (
 	"cmp"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -79,7 +80,8 @@ func (c *converter) drbdSection(r *resource) *drbd.Statement {
 	return c.drbd.resources[r.drbdName().Get("value")]
 }
 
-// host finds a node by the name that DRBD uses, which may have a domain where Pacemaker's has none, or the reverse.
+// host finds a node by the name that DRBD uses, which may have a domain where Pacemaker's has none, or the reverse. If the names are
+// unrelated, the member's name from --nodes can be DRBD's.
 func (c *converter) host(name string) *node {
 	short := func(s string) string { return strings.ToLower(strings.Split(s, ".")[0]) }
 	if n := c.node(name); n != nil {
@@ -87,6 +89,19 @@ func (c *converter) host(name string) *node {
 	}
 	if i := slices.IndexFunc(c.nodes, func(n *node) bool { return short(n.uname) == short(name) }); i >= 0 {
 		return c.nodes[i]
+	}
+	if i := slices.IndexFunc(c.nodes, func(n *node) bool { return n.name == short(name) }); i >= 0 {
+		return c.nodes[i]
+	}
+	return nil
+}
+
+// hostAt finds a node that Pacemaker names by the address in an "on" section.
+func (c *converter) hostAt(on *drbd.Statement) *node {
+	for _, a := range on.Find("address") {
+		if at, err := netip.ParseAddrPort(a.Words[len(a.Words)-1]); err == nil {
+			return c.node(at.Addr().String())
+		}
 	}
 	return nil
 }
@@ -143,12 +158,16 @@ func (c *converter) findReplicas(s *service, r *resource) {
 			c.drbd.fates[on] = fate{convert.Otherwise, "a diskless host gets no replica, so the service cannot run there. It can be the witness"}
 			continue
 		}
-		c.drbd.fates[on] = missing("the host is not a node in the CIB, so it gets no replica")
+		c.drbd.fates[on] = missing("the host is not a node in the CIB, so it gets no replica. If Pacemaker has another name for it, add --nodes DRBD-HOST=PACEMAKER-NODE")
 		for _, host := range on.Words[1:] {
-			if n := c.host(host); n != nil {
+			if n := cmp.Or(c.host(host), c.hostAt(on)); n != nil {
 				r.replicas[n], c.drbd.fates[on] = true, fate{convert.Carried, "the service runs only on nodes that have the DRBD resource"}
 			}
 		}
+		s.unknownHost = s.unknownHost || c.drbd.fates[on].kind == convert.Missing
+	}
+	if s.unknownHost && len(r.replicas) == 0 {
+		s.block(r.element, "no host of its DRBD resource has the name of a cluster node. Import again with --nodes DRBD-HOST=PACEMAKER-NODE for each host")
 	}
 	for _, n := range c.nodes {
 		if !r.replicas[n] {
@@ -211,6 +230,8 @@ func (c *converter) reportDRBD(all []*drbd.Statement) {
 			continue
 		case s.Name() == "protocol":
 			f = fate{convert.NotNeeded, "a volume has one mode, and no volume takes it from this line"}
+		case oneOf(s.Name()+"="+s.Arg(1), "quorum=off quorum-minimum-redundancy=off quorum-minimum-redundancy=1"):
+			f = notNeeded("it requires no second replica")
 		case s.Name() == "after-resync-target" && unfencePeer.MatchString(s.Arg(1)):
 			f = drbdOptions["unfence-peer"]
 		default:

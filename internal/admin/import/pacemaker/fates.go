@@ -124,8 +124,10 @@ var drbdOptions = byName(map[string]fate{
 	"address node-id host hosts port transport":          notNeeded("replication uses the addresses of the cluster members"),
 	"shared-secret cram-hmac-alg tls data-integrity-alg": notNeeded("replication is always authenticated and encrypted"),
 	"verify-alg csums-alg csums-after-crash-only":        notNeeded("hanode verifies every replica weekly, and resynchronizes only what differs"),
-	`after-sb-0pri after-sb-1pri after-sb-2pri rr-conflict always-asbp fencing quorum on-no-quorum quorum-minimum-redundancy on-suspended-primary-outdated
+	`after-sb-0pri after-sb-1pri after-sb-2pri rr-conflict always-asbp fencing on-suspended-primary-outdated
 	 on-no-data-accessible auto-promote become-primary-on allow-two-primaries`: notNeeded("hanode has one active node, and promotes only a replica that is in sync"),
+	"quorum on-no-quorum":       {convert.Otherwise, "hanode needs a majority of its voters, not of the replicas, and stops the service without one. It keeps writing while only one replica is in sync"},
+	"quorum-minimum-redundancy": missing("a volume keeps accepting writes while only one replica is in sync. An alert on the state of protection reports that"),
 	"wfc-timeout degr-wfc-timeout outdated-wfc-timeout wait-after-sb stacked-timeouts": {convert.Otherwise, "after a restart of all nodes, the service waits for its previous active node for cold_start_wait"},
 	"on-io-error disk-timeout": {convert.Otherwise, "a failed disk raises an alarm and takes its replica out of use"},
 	"rate resync-rate c-max-rate c-min-rate c-plan-ahead c-fill-target c-delay-target resync-after after": {convert.Otherwise, "the resync rate adapts automatically. To limit it, set resync_rate in the volume"},

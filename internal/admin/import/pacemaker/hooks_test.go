@@ -37,6 +37,6 @@ func TestAttributesWithTheirDefaultValue(t *testing.T) {
 	order := func(all string) string { return `<rsc_order first="x" then="y" require-all="` + all + `"/>` }
 	requireMeanings(t, []meaning{
 		{name: "the default", resources: unit("x") + unit("y"), constraints: order("true"), not: list("not-carried")},
-		{name: "another value", resources: unit("x") + unit("y"), constraints: order("false"), want: list("not-carried attribute require-all")},
+		{name: "another value", resources: wrap("clone", "x", unit("z")) + unit("y"), constraints: order("false"), want: list("not-carried attribute require-all")},
 	})
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/hanode/hanode/internal/admin/import/corosync"
 	"github.com/hanode/hanode/internal/admin/import/drbd"
 	"github.com/hanode/hanode/internal/admin/import/exports"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // MaxResources is the number of primitives in one import.
@@ -76,8 +77,9 @@ type converter struct {
 	drbd          drbdConfig
 	fenceBlocks   []string
 	fenced        map[*node]bool
-	serverOmitted map[kind]bool // the agents whose cloned server is redundant
-	nfsRoots      []*resource   // the cloned exports with fsid=0
+	serverOmitted map[kind]bool     // the agents whose cloned server is redundant
+	nfsRoots      []*resource       // the cloned exports with fsid=0
+	volumeBelow   map[string]string // the path of a volume at or below each directory
 	exportTable   []*tableExport
 	nfsCount      int // the services with NFS-Ganesha
 	targetCount   int // the services with tgtd
@@ -88,7 +90,7 @@ type converter struct {
 // Import converts a setup.
 func Import(in Input) (*Result, error) {
 	c := &converter{report: newReport(in.File), askAgent: in.MaySwitchOn, config: cmp.Or(in.CIB.Child("configuration"), in.CIB), ids: map[string]*element{},
-		resources: map[string]*resource{}, fenced: map[*node]bool{}, serverOmitted: map[kind]bool{}}
+		resources: map[string]*resource{}, fenced: map[*node]bool{}, serverOmitted: map[kind]bool{}, volumeBelow: map[string]string{}}
 	c.config.Walk(func(e *element) bool {
 		if id := e.Get("id"); id != "" && c.ids[id] == nil && !slices.Contains([]string{"resource_ref", "obj_ref", "role", "node"}, e.Name) {
 			c.ids[id] = e
@@ -181,14 +183,9 @@ func (c *converter) readNodes(given map[string]string) error {
 		if len(c.nodes) == cluster.MaxMembers-1 {
 			return fmt.Errorf("it has more than %d nodes, which is the limit of a cluster with a witness", cluster.MaxMembers-1)
 		}
-		taken := func(name string) bool { return slices.Contains(names(c.nodes), name) }
-		host, _, _ := strings.Cut(uname, ".")
-		if _, err := netip.ParseAddr(uname); err == nil {
-			host = uname
-		}
-		n := &node{uname: uname, name: cmp.Or(given[uname], convert.Name(host, "node", taken)), attributes: c.options("instance_attributes", e)}
-		if taken(n.name) {
-			return fmt.Errorf("two nodes would be named %s", convert.Printable(n.name))
+		n := &node{uname: uname, name: cmp.Or(given[uname], memberName(uname, listed)), attributes: c.options("instance_attributes", e)}
+		if slices.Contains(names(c.nodes), n.name) {
+			return fmt.Errorf("two nodes would be named %s. Name them with --nodes a=HOST,b=HOST", convert.Printable(n.name))
 		}
 		c.nodes = append(c.nodes, n)
 		c.tell(e, convert.Carried, "node "+convert.Quote(n.name))
@@ -202,6 +199,23 @@ func (c *converter) readNodes(given map[string]string) error {
 		}
 	}
 	return nil
+}
+
+var notInMemberName = lazyregexp.New(`[^a-z0-9-]+`)
+
+// memberName returns the short host name, or the full name if another node has the same short one. A name that is too long loses its
+// beginning, because the numbers of nodes are at the end.
+func memberName(uname string, all []*element) string {
+	const longest = 32
+	short := func(s string) string { return strings.ToLower(strings.Split(s, ".")[0]) }
+	name := short(uname)
+	if _, err := netip.ParseAddr(uname); err == nil || slices.ContainsFunc(all, func(e *element) bool {
+		return !strings.EqualFold(e.Get("uname"), uname) && short(e.Get("uname")) == name
+	}) {
+		name = strings.ToLower(uname)
+	}
+	name = strings.Trim(notInMemberName.ReplaceAllString(name, "-"), "-")
+	return cmp.Or(strings.Trim(name[max(len(name)-longest, 0):], "-"), "node")
 }
 
 // node finds a node as Pacemaker does, without regard to case.

@@ -81,7 +81,7 @@ func (c *converter) locations() {
 			}
 		}
 		slices.SortStableFunc(s.nodes, func(a, b *node) int { return cmp.Compare(s.scores[b], s.scores[a]) })
-		if len(s.nodes) == 0 {
+		if len(s.nodes) == 0 && !(s.unknownHost && s.blocked != "") {
 			s.block(s.origin.element, "no node is allowed to run it")
 		}
 		for _, r := range s.members {

@@ -35,7 +35,7 @@ var exportOptions = map[string][2]string{
 }
 
 func (r *resource) isRootExport() bool {
-	return oneOf(r.params.value("fsid"), "0 root") || slices.Contains(strings.Split(r.params.value("options"), ","), "fsid=0")
+	return oneOf(r.params.value("fsid"), "0 root") || slices.ContainsFunc(mountOptions(r), func(o string) bool { return oneOf(o, "fsid=0 fsid=root") })
 }
 
 // tableExport is an entry of /etc/exports, in the form of an exportfs resource.
@@ -232,7 +232,7 @@ func (c *converter) exports(s *service, last *resource, config string) (lines []
 			return nil, ""
 		}
 		dirs = []string{home}
-		c.tell(last.element, convert.Missing, "the import has found none of its exports, so "+config+" admits no client. Import again with the /etc/exports that lists them")
+		s.block(last.element, "the import has found no export of "+last.id+", so "+config+" would admit no client. Import again with the /etc/exports that lists them")
 	}
 	for i, dir := range dirs {
 		pseudo := dir

@@ -239,7 +239,7 @@ func (c *converter) operations(r *resource) (out []operation) {
 
 func (c *converter) skipOperations(r *resource, why string) {
 	for _, o := range c.operations(r) {
-		if v, _ := o.setting("on-fail"); o.monitors() && v != "" && v != "restart" {
+		if v, _ := o.setting("on-fail"); v != "" && v != "restart" {
 			c.tellAll(o.element, convert.Otherwise, why+", and does not apply on-fail="+v)
 		} else {
 			c.tellAll(o.element, convert.NotNeeded, why)
@@ -278,6 +278,8 @@ func (c *converter) operationKeys(s *service, r *resource, process string) (text
 		switch {
 		case isFalse(enabled):
 			c.tellAll(o.element, convert.NotNeeded, "it is disabled, but hanode monitors every process")
+		case o.monitors() && oneOf(strings.ToLower(o.Get("role")), "master promoted slave unpromoted"):
+			c.tellAll(o.element, convert.NotNeeded, "Pacemaker runs the monitor of this role only in a promotable clone")
 		case (oneOf(name, "start stop") && o.interval() == 0 || o.monitors()) && chosen[name].element == nil:
 			chosen[name] = o
 		case o.monitors():

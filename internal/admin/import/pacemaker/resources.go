@@ -177,6 +177,9 @@ func (c *converter) refuseReferences() {
 		for _, e := range c.resources[id].Children {
 			if g, r := c.resources[id], c.resources[e.Get("id")]; r != nil && g.Name == "group" && strings.HasSuffix(e.Name, "_ref") {
 				r.refuse("the group " + id + " names it in " + e.Name + ", which is not valid in a CIB. Move the primitive into the group")
+				if len(g.leaves) > 0 {
+					g.leaves[0].refuse("its group has a " + e.Name + ", which is not valid in a CIB. Move that primitive into the group")
+				}
 			}
 		}
 	}
@@ -325,14 +328,14 @@ func (s *service) sortMembers() {
 	state := map[*resource]int{}
 	var visit func(r *resource)
 	visit = func(r *resource) {
-		if state[r] == visiting {
-			s.block(r.element, "the start sequence of "+r.id+" contains a cycle")
-		}
 		if state[r] != 0 || r.service != s {
 			return
 		}
 		state[r] = visiting
 		for _, earlier := range r.after {
+			if state[earlier] == visiting {
+				s.block(r.element, "its groups and order constraints form a cycle, in which "+r.id+" starts both before and after "+earlier.id)
+			}
 			visit(earlier)
 		}
 		state[r], sorted = done, append(sorted, r)

@@ -22,6 +22,7 @@ type service struct {
 
 	scores         map[*node]int
 	withoutReplica []*node
+	unknownHost    bool // DRBD's files name a host that matches no node
 	nodes          []*node
 	requires       []*service
 	apart          []*service
@@ -44,9 +45,18 @@ type service struct {
 
 	keys, body strings.Builder
 	labels     map[string]bool
-	blocked    string // why the service is written as a comment
-	blockedAt  *element
+	blocked    string // why the service is written as a comment: the first of causes
+	causes     []cause
 }
+
+// cause is a reason for which a service is a comment.
+type cause struct {
+	at  *element
+	why string
+}
+
+// maxCauses keeps the report of a large service short.
+const maxCauses = 10
 
 // dependent is a service that Pacemaker would not start without another.
 type dependent struct {
@@ -55,8 +65,8 @@ type dependent struct {
 }
 
 func (s *service) block(at *element, why string) {
-	if s.blocked == "" {
-		s.blocked, s.blockedAt = why, at
+	if s.blocked = cmp.Or(s.blocked, why); len(s.causes) < maxCauses && !slices.Contains(s.causes, cause{at, why}) {
+		s.causes = append(s.causes, cause{at, why})
 	}
 }
 
@@ -154,7 +164,7 @@ func (c *converter) enabled(s *service, r *resource) {
 			c.tell(e, convert.NotNeeded, "hanode starts and manages every service in the spec")
 		}
 	}
-	const enable = " is disabled in Pacemaker, and a spec starts every service. Enable it and import again, or remove the comment signs"
+	const enable = " is disabled in Pacemaker, and a spec starts every service. Enable it and import again"
 	role, managed, all := r.meta["target-role"], cmp.Or(r.meta["is-managed"], c.properties["is-managed-default"]), c.properties["stop-all-resources"]
 	check(role, oneOf(strings.ToLower(role.Get("value")), "stopped slave unpromoted"), r.id+enable)
 	if top := r.parent; top != nil && strings.EqualFold(top.meta.value("target-role"), "stopped") {
@@ -371,6 +381,9 @@ func (c *converter) onFailure(s *service) {
 		if n, _ := score(r.meta.value("migration-threshold")); s.processes[r] && n > 0 && n < threshold {
 			strictest, threshold = r, n
 		}
+		if !s.processes[r] && r.why == "" && r.kind != kindRedundant && (r.own["migration-threshold"] != nil || len(s.processes) == 0) {
+			c.tell(r.meta["migration-threshold"], convert.Otherwise, "on_failure counts only the failures of processes and checks. hanode monitors virtual IPs and volumes itself")
+		}
 	}
 	where := " in on_failure of service " + convert.Quote(s.name)
 	switch {
@@ -390,6 +403,6 @@ func (c *converter) onFailure(s *service) {
 		c.tell(strictest.meta["failure-timeout"], convert.Otherwise, "within = "+convert.Duration(within)+where+". Each failure expires separately")
 		fmt.Fprintf(&s.body, "\non_failure {\nrestarts = %d\nwithin = %s\n}\n", restarts, convert.Duration(within))
 	case len(s.processes) > 0:
-		c.tell(s.origin.element, convert.Otherwise, "without a migration-threshold, Pacemaker restarts a resource in place forever. hanode fails over after 2 restarts in 10 minutes (on_failure)")
+		c.tell(s.origin.element, convert.Otherwise, "without a migration-threshold, Pacemaker restarts a program in place forever. hanode fails over after 2 restarts in 10 minutes (on_failure)")
 	}
 }

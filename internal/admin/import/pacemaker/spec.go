@@ -23,7 +23,7 @@ func (c *converter) writeSpec(clusterBlock string) (string, error) {
 		owners := make([]*service, strings.Count(head, "\n")+1) // by line number
 		count := 0
 		for _, s := range c.services {
-			if count == cluster.MaxServices {
+			if count == cluster.MaxServices && s.blocked == "" {
 				s.block(s.origin.element, fmt.Sprintf("a cluster can have at most %d services", cluster.MaxServices))
 			}
 			if s.inSpec() {
@@ -51,8 +51,8 @@ func (c *converter) writeSpec(clusterBlock string) (string, error) {
 	parts := []string{head}
 	for _, s := range c.services {
 		parts = append(parts, s.text())
-		if s.blocked != "" {
-			c.add(c.at(s.blockedAt), convert.Missing, "service "+convert.Quote(s.name), "it is written as a comment, because "+s.blocked)
+		for _, cause := range s.causes {
+			c.add(c.at(cause.at), convert.Missing, "service "+convert.Quote(s.name), "it is written as a comment, because "+cause.why)
 		}
 	}
 	text := spec.Format([]byte(strings.Join(parts, "")))

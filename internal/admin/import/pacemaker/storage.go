@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hanode/hanode/cluster/spec"
 	"github.com/hanode/hanode/internal/admin/import/convert"
 	"github.com/hanode/hanode/internal/admin/import/drbd"
 	"github.com/hanode/hanode/internal/base/lazyregexp"
@@ -107,6 +108,8 @@ func (c *converter) storage(s *service) {
 			s.verifyOnDRBD(r)
 		case drbdDevice.MatchString(device) && len(replicas) > 0:
 			use(r, append(below, replicas...))
+		case drbdDevice.MatchString(device) && len(c.drbd.resources) > 0:
+			r.refuse("its device belongs to no colocated DRBD resource, and is in none of the given DRBD files")
 		case drbdDevice.MatchString(device):
 			r.refuse("its device belongs to no colocated DRBD resource. Add DRBD's resource files to the command line")
 		default:
@@ -154,7 +157,7 @@ func (c *converter) storage(s *service) {
 }
 
 func (s *service) verifyOnDRBD(r *resource) {
-	s.checks = append(s.checks, "lsblk -snro NAME "+shellWord(devicePath(r.device()))+" | grep ^drbd")
+	s.checks = append(s.checks, "lsblk -snro NAME "+shellWord(devicePath(r.device()))+" | grep -x 'drbd[0-9]*'")
 }
 
 // isFull reports whether DRBD's files show that the CIB names every volume of a resource directly.
@@ -254,6 +257,26 @@ const neutralOptions = `defaults rw async auto noauto _netdev nofail atime noati
 	user_xattr barrier nobarrier data commit errors discard nodiscard stripe journal_checksum dioread_nolock delalloc nodelalloc nouuid inode32 inode64 attr2 logbufs
 	logbsize allocsize largeio sunit swidth noquota ssd space_cache`
 
+// claimPath records the absolute path of a volume, or returns how it overlaps with an earlier one.
+func (c *converter) claimPath(dir string) string {
+	if !path.IsAbs(dir) {
+		return ""
+	}
+	other := c.volumeBelow[dir]
+	for p := dir; p != "/"; p = path.Dir(p) {
+		if c.volumeBelow[p] == p {
+			other = p
+		}
+	}
+	if other != "" {
+		return dir + " overlaps with the volume at " + other
+	}
+	for p := dir; p != "/"; p = path.Dir(p) {
+		c.volumeBelow[p] = dir
+	}
+	return ""
+}
+
 func (c *converter) filesystem(s *service, fs *resource) {
 	var lost []string
 	source := "ro"
@@ -268,6 +291,10 @@ func (c *converter) filesystem(s *service, fs *resource) {
 		}
 	}
 	dir := path.Clean(fs.params.value("directory"))
+	if why := cmp.Or(spec.WhyNotMountPoint(dir), c.claimPath(dir)); why != "" { // the steps would move that directory
+		fs.refuse("it cannot become a volume, because " + why + ". Choose a directory that only this application uses, change its paths in the exported CIB, and import again")
+		return
+	}
 	v := c.addVolume(s, fs, fs.replica, path.Base(dir), dir)
 	old := "/mnt/drbd-" + s.name + "-" + v.name
 	// The mount may have hidden older files. mv fails if the directory is still mounted.
@@ -357,9 +384,11 @@ func (c *converter) disk(s *service, fs *resource) bool {
 		f := fate{convert.NotNeeded, "hanode mounts and unmounts disks itself, within the timeout of the disk block"}
 		if o.monitors() {
 			f = missing("hanode does not notice I/O errors on a shared disk. Add a check that uses the disk")
-			if onFail, _ := o.setting("on-fail"); onFail != "" {
-				f.how += ", and use on_failure instead of on-fail=" + onFail
-			}
+		}
+		if onFail, _ := o.setting("on-fail"); onFail != "" && o.monitors() {
+			f.how += ", and use on_failure instead of on-fail=" + onFail
+		} else if onFail != "" && onFail != "restart" {
+			f = fate{convert.Otherwise, f.how + ", and does not apply on-fail=" + onFail}
 		}
 		c.tellAll(o.element, f.kind, f.how)
 	}

@@ -60,7 +60,7 @@ func TestADeviceThatDoesNotNameDRBD(t *testing.T) {
 	}
 	requireMeanings(t, []meaning{
 		{name: "a label", resources: onVolume(data("device=-L data")), constraints: onDRBD,
-			want: list("lsblk -snro NAME /dev/disk/by-label/data | grep ^drbd\n pcs", "mount -o ro /dev/disk/by-label/data "), not: list(comment)},
+			want: list("lsblk -snro NAME /dev/disk/by-label/data | grep -x 'drbd[0-9]*'\n pcs", "mount -o ro /dev/disk/by-label/data "), not: list(comment)},
 		{name: "two logical volumes", resources: onVolume(data("device=/dev/v/a"), second("/dev/v/b")), constraints: onDRBD, want: list(`volume "two"`), not: list(comment)},
 		{name: "they fill one volume", resources: onVolume(data("device=/dev/v/a"), second("/dev/v/b")), constraints: onDRBD, res: twoVolumes, want: list("not-carried volume 1")},
 		{name: "two labels", resources: onVolume(data("device=LABEL=a"), second("LABEL=b")), constraints: onDRBD, want: list(unknown)},
