@@ -63,6 +63,7 @@ type contents struct {
 	quit    chan struct{}
 
 	all, done, written, files atomic.Int64
+	holes, holesAll           atomic.Int64 // see Progress
 }
 
 type answer struct {
@@ -126,8 +127,14 @@ func (c *contents) add(i, here *tree.Item, partly bool) {
 			c.caps[i.ID] = []byte(v)
 		}
 	}
-	c.all.Add(s.Size)
+	c.expect(&w, s.Size)
 	c.more.Signal()
+}
+
+// expect adds n bytes of a file to the content that must be compared.
+func (c *contents) expect(w *waiting, n int64) {
+	c.all.Add(n)
+	c.holesAll.Add(int64(float64(n) * float64(1-w.density)))
 }
 
 // wait waits until everything that was queued is done.
@@ -260,7 +267,7 @@ func (a *asker) ask(f *comparing) error {
 		}
 		left -= max(end-s.from, 0)
 	}
-	a.all.Add(-left)
+	a.expect(&f.waiting, -left)
 	return nil
 }
 
@@ -280,6 +287,7 @@ func (a *asker) askSpan(f *comparing, file *tree.File, holes bool, off, end int6
 		}
 		if next := min(holeEnd.Load(), data) / blockSize * blockSize; next > off { // both have a hole here: go where one of them has data
 			a.done.Add(min(next, end) - off)
+			a.holes.Add(min(next, end) - off)
 			off = next
 			continue
 		}

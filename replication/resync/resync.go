@@ -79,6 +79,7 @@ type TargetOptions struct {
 type Progress struct {
 	Inodes, InodesAll int64 // visited; on the source, as of the beginning
 	Bytes, BytesAll   int64 // of content compared; found to be compared so far
+	Holes, HolesAll   int64 // the parts of Bytes and BytesAll that are holes, and take no time; HolesAll is an estimate
 	Received          int64 // bytes of frames
 	Written           int64 // bytes of content that differed
 	Walked            bool  // the metadata is done: BytesAll is final
@@ -90,6 +91,7 @@ const inodeCost = 16 << 10
 
 // Left estimates the time to the end; 0: unknown.
 func (p Progress) Left() time.Duration {
+	p.Bytes, p.BytesAll = p.Bytes-p.Holes, p.BytesAll-p.HolesAll
 	all := p.InodesAll*inodeCost + p.BytesAll
 	done := min(p.Inodes, p.InodesAll)*inodeCost + p.Bytes
 	if done <= 0 || all <= done || p.Took < 100*time.Millisecond {
@@ -109,6 +111,7 @@ func (p Progress) Left() time.Duration {
 func (p Progress) Since(earlier Progress) Progress {
 	p.Inodes, p.InodesAll = p.Inodes-earlier.Inodes, max(p.InodesAll-earlier.Inodes, 0)
 	p.Bytes, p.BytesAll = p.Bytes-earlier.Bytes, p.BytesAll-earlier.Bytes
+	p.Holes, p.HolesAll = p.Holes-earlier.Holes, p.HolesAll-earlier.Holes
 	p.Received, p.Written, p.Took = p.Received-earlier.Received, p.Written-earlier.Written, p.Took-earlier.Took
 	return p
 }

@@ -208,6 +208,22 @@ func TestProgressIsTold(t *testing.T) {
 	}
 }
 
+func TestTheEstimateLeavesOutHoles(t *testing.T) {
+	from, to := both(t) // one file has 2 TiB of holes
+	var last Progress
+	_, err := resync(t, from, to, SourceOptions{}, TargetOptions{Full: true, Progress: func(p Progress) { last = p }})
+	must(t, err)
+	if data := last.BytesAll - last.HolesAll; data < 1<<20 || data > 16<<20 || last.Holes < last.HolesAll/100*99 {
+		t.Errorf("%+v", last)
+	}
+	for _, holes := range []int64{0, 60 << 30} {
+		p := Progress{Bytes: holes + 1<<30, Holes: holes, BytesAll: 102 << 30, HolesAll: 100 << 30, Took: time.Minute}
+		if p.Left() != time.Minute {
+			t.Errorf("after half of the data: %v left of %+v", p.Left(), p)
+		}
+	}
+}
+
 // TestWhateverCutsTheChannelBothSidesEnd: an error, and no goroutine that stays.
 func TestWhateverCutsTheChannelBothSidesEnd(t *testing.T) {
 	noLeak := leaktest.Goroutines(t)

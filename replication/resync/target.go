@@ -74,6 +74,7 @@ type target struct {
 
 func (t *target) progress() Progress {
 	return Progress{Inodes: t.inodes.Load(), InodesAll: t.inodesAll.Load(), Bytes: t.content.done.Load(), BytesAll: t.content.all.Load(),
+		Holes: t.content.holes.Load(), HolesAll: t.content.holesAll.Load(),
 		Received: t.link.received.Load(), Written: t.content.written.Load(), Walked: t.walked.Load(), Took: time.Since(t.began)}
 }
 
