@@ -222,8 +222,8 @@ func (s *Runner) endTenure(ctx context.Context, o orderClose) {
 // meanwhile, because another node may be active already.
 func (s *Runner) killUntilDead(ctx context.Context) bool {
 	err := s.procs.Kill(ctx)
-	if err == nil {
-		return true
+	if err == nil || ctx.Err() != nil { // a daemon that is shutting down does not wait for the exit
+		return err == nil
 	}
 	const source = "kill"
 	s.w.Log.Error("cannot kill the processes", "service", s.Name, "err", err)

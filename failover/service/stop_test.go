@@ -1,6 +1,7 @@
 package service
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -17,6 +18,21 @@ func TestAShutdownSyncsEvenAfterAnError(t *testing.T) {
 			r.want("stop flush sync " + want)
 		})
 	}
+}
+
+func TestAShutdownDuringAKillIsNotAFailure(t *testing.T) {
+	withRig(t, "", func(r *rig) {
+		r.serve()
+		r.inject("kill", errHangs)
+		r.CloseTenure(decide.Close{Epoch: 1})
+		r.want("guard freeze SHUT kill")
+		must(r.t, r.exit())
+		r.locked(func() {
+			if strings.Contains(fmt.Sprint(r.health), "cannot be killed") {
+				r.t.Errorf("the health is %+v", r.health)
+			}
+		})
+	})
 }
 
 func TestReleasedProcessesStayFrozenUntilTheyAreKilled(t *testing.T) {
