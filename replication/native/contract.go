@@ -73,7 +73,7 @@ type Stored struct {
 	Empty     bool
 	Directory uint64 // changes when the data directory is replaced
 	Identity  string // the same for all replicas of one database
-	Standby   bool   // it would start as a standby
+	Standby   bool   // it must start as a standby
 	Served    bool   // it last ran as a primary, and is not a backup that has yet to be recovered
 	Reached   bool   // it contains the position in the receipt
 	Restarted bool   // it is a standby that has not kept what it acknowledged before its last stop (N9)

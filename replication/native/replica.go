@@ -49,6 +49,10 @@ const (
 
 func (r *Replica) managed() bool { return r.Receipt.Identity != "" && r.Receipt.Lifetime == r.Lifetime }
 
+// servedOutside reports whether a standby has run as a primary without hanode. Its history may look like the primary's, because that
+// creates no timeline.
+func (r *Replica) servedOutside() bool { return r.Receipt.Standby && r.Stored.Served }
+
 // Judge returns the condition of a replica (N5).
 func (r *Replica) Judge() Condition {
 	only := r.Facts.InSync == cluster.SetOf(r.Self)
@@ -72,7 +76,7 @@ func (r *Replica) Judge() Condition {
 		return Altered
 	case !r.Stored.Reached:
 		return Restored
-	case r.Receipt.Standby && r.Stored.Served: // its history may look like the primary's, because that creates no timeline
+	case r.servedOutside():
 		return Altered
 	case r.Stored.Restarted && r.Facts.InSync.Has(r.Self) && !forced:
 		return Restarted
@@ -92,7 +96,7 @@ func (r *Replica) PrecedesForce() bool { return r.Facts.Forced > r.Receipt.Tenur
 // Unsaved returns why a replica that is not leading may have acknowledged commits that no failover has given up, or "".
 func (r *Replica) Unsaved() string {
 	switch {
-	case r.Judge() == Altered:
+	case r.Judge() == Altered, r.Judge() == Restored && r.servedOutside():
 		return "it has run as a primary outside hanode"
 	case r.PrecedesForce() && r.Facts.Holder.Member != r.Self && !r.Resumes():
 		return "it has not followed a primary since the forced failover"
@@ -138,7 +142,7 @@ func (r *Replica) repair(condition Condition, c Comparison) Action {
 	}
 	switch {
 	// A forced promotion can reuse the number of a timeline, so the histories cannot be compared.
-	case r.PrecedesForce(), condition == Altered, c.Relation == Unrelated && same:
+	case r.PrecedesForce(), condition == Altered, r.servedOutside(), c.Relation == Unrelated && same:
 		return SetAside
 	case !same:
 		return Hold

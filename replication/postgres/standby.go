@@ -101,10 +101,11 @@ func (d *Driver) Compare(ctx context.Context, hosts []string, local bool) (out n
 	timeline, _ := strconv.ParseUint(row[3], 16, 32)
 	file, _ := hex.DecodeString(row[4])
 	oldest, _ := c.parseSegment(row[5])
-	out.Relation, out.Fork, err = d.relate(ctx, &c, append(parseHistory(string(file)), span{uint32(timeline), parseLSN(row[2])}), oldest.number)
+	history := append(parseHistory(string(file)), span{uint32(timeline), parseLSN(row[2])})
+	out.Relation, out.Fork, err = d.relate(ctx, &c, history, oldest.number)
 	if err == nil && (out.Relation == native.Behind || out.Relation == native.Gap) {
 		var differs bool
-		if differs, err = d.checkpointDiffers(ctx, conn, &c, uint32(timeline)); differs {
+		if differs, err = d.recordsDiffer(ctx, conn, &c, history); differs {
 			out.Relation = native.Unrelated
 		}
 	}
@@ -147,8 +148,8 @@ func (c *control) tail(all []segment, timeline uint32, from native.Position) []s
 }
 
 // dumpWAL runs pg_waldump. It names the segments, because pg_waldump otherwise reads their size from any file, and fails if that is still empty.
-func (d *Driver) dumpWAL(ctx context.Context, tail []segment, from native.Position, option string) (output string, status int, err error) {
-	return d.tryTool(ctx, "pg_waldump", "-p", filepath.Join(d.dataDir(), "pg_wal"), "-s", d.Format(from), option, tail[0].name, tail[len(tail)-1].name)
+func (d *Driver) dumpWAL(ctx context.Context, tail []segment, from native.Position, options ...string) (output string, status int, err error) {
+	return d.tryTool(ctx, "pg_waldump", append(options, "-p", filepath.Join(d.dataDir(), "pg_wal"), "-s", d.Format(from), tail[0].name, tail[len(tail)-1].name)...)
 }
 
 // relate compares the data directory with the primary's history, whose last span is its current timeline. oldest is its first segment.

@@ -20,14 +20,14 @@ import (
 
 // control is the part of pg_control that the driver uses.
 type control struct {
-	identity           string
-	primary            bool // the server last ran outside recovery
-	timeline           uint32
-	reached            native.Position // the files may contain changes up to here
-	checkpoint         native.Position
-	checkpointTimeline uint32
-	segmentSize        uint64
-	pageSize           uint64
+	identity    string
+	primary     bool // the server last ran outside recovery
+	recovering  bool // it last ran as a standby, and no promotion has completed
+	timeline    uint32
+	reached     native.Position // the files may contain changes up to here
+	checkpoint  native.Position
+	segmentSize uint64
+	pageSize    uint64
 }
 
 func (d *Driver) readControl(ctx context.Context) (control, error) {
@@ -47,7 +47,7 @@ func (d *Driver) readControl(ctx context.Context) (control, error) {
 	c := control{identity: field["Database system identifier"], checkpoint: parseLSN(field["Latest checkpoint location"]),
 		timeline:    uint32(max(number("Latest checkpoint's TimeLineID"), number("Min recovery ending loc's timeline"))),
 		segmentSize: number("Bytes per WAL segment"), pageSize: number("WAL block size")}
-	c.checkpointTimeline = uint32(number("Latest checkpoint's TimeLineID"))
+	c.recovering = slices.Contains([]string{"in archive recovery", "shut down in recovery"}, field["Database cluster state"])
 	c.primary = slices.Contains([]string{"in production", "shutting down", "shut down"}, field["Database cluster state"])
 	c.reached = max(c.checkpoint, parseLSN(field["Minimum recovery ending location"]))
 	if strings.Contains(out, "WARNING") || c.identity == "" || c.timeline == 0 || c.segmentSize == 0 || c.segmentSize > 1<<30 || c.pageSize == 0 {
@@ -155,7 +155,8 @@ func (d *Driver) Inspect(ctx context.Context, receipt native.Position) (s native
 	if err != nil {
 		return s, err
 	}
-	s.Identity, s.Served = c.identity, c.primary && !backup
+	// A promotion removes standby.signal before it records its timeline. Started as a primary, the server would continue the old one.
+	s.Identity, s.Standby, s.Served = c.identity, s.Standby || c.recovering, c.primary && !backup
 	s.Reached, err = d.reaches(&c, receipt)
 	return s, err
 }

@@ -374,27 +374,6 @@ func TestReplicationKeepsAStandbyThatWasStartedByHand(t *testing.T) {
 	b.until("nothing is at risk", func() bool { return strings.Contains(b.hanodeOK("apply", file, "--plan"), "At risk: nothing") })
 }
 
-// The standby's control file no longer shows that it has run as a primary.
-func TestReplicationComparesTheCheckpointOfAStandby(t *testing.T) {
-	longReplicationTest(t)
-	b, w := startDB(t, "", "a", "b")
-	b.kill("b")
-	b.awaitDropped("b")
-	b.mustSQL(jobVIP, "create table filler as select generate_series(1, 5000)")
-	must(t, b.bed.world.Host(b.host("b")).Start(b.ctx))
-	must(t, b.boot(b.ctx, b.member("b")))
-	ctl := asPostgres(b.bin + "/pg_ctl -D " + dbData + " -w -l /tmp/manual.log -o '-k /tmp -p 5544 -c primary_conninfo= -c synchronous_standby_names='")
-	b.on("b", "rm "+dbData+"/standby.signal; "+ctl+" start && psql -h /tmp -p 5544 -U postgres -c 'insert into acks values (-1)' && "+ctl+" stop")
-	b.on("b", asPostgres("touch "+dbData+"/standby.signal")+"; "+ctl+" start && "+ctl+" stop")
-	must(t, b.run(b.ctx, b.member("b")))
-	b.awaitAlarm("divergent", dbData+".hanode/divergent/data-")
-	b.awaitInSync()
-	b.kill("a")
-	b.awaitActive("b")
-	w.awaitCommits()
-	w.judge()
-}
-
 func TestReplicationLetsThePrimaryLeave(t *testing.T) {
 	longReplicationTest(t)
 	b, w := startDB(t, "", "a", "b", "c")

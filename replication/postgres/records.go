@@ -1,0 +1,143 @@
+package postgres
+
+import (
+	"bytes"
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sort"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/hanode/hanode/internal/base/lazyregexp"
+	"github.com/hanode/hanode/replication/native"
+)
+
+// The sizes of XLogRecord, which includes the position of the previous record and a checksum, and of the two kinds of page header.
+const (
+	recordHeader   = 24
+	pageHeader     = 24
+	longPageHeader = 40
+)
+
+// recordsDiffer reports whether the replica has WAL that the primary does not have, although their timelines agree (N5). That happens if either
+// has run as a primary without a promotion. A record is not compared if the primary no longer has its segment.
+func (d *Driver) recordsDiffer(ctx context.Context, primary *pgconn.PgConn, c *control, history []span) (bool, error) {
+	theirs := func(at native.Position) (header []byte, err error) {
+		header = c.header(at, func(number, offset, n uint64) []byte {
+			rows, failed := queryOn(ctx, primary, fmt.Sprintf("select encode(pg_read_binary_file('pg_wal/%s', %d, %d, true), 'hex')",
+				c.segmentName(c.completeOn(history, number), number), offset, n))
+			if failed != nil {
+				err = fmt.Errorf("cannot read the primary's WAL: %w", failed)
+				return nil
+			}
+			part, _ := hex.DecodeString(rows[0][0])
+			return part
+		})
+		return header, err
+	}
+	// The replica's own WAL is no evidence of its checkpoint, because streaming may have overwritten it.
+	if header, err := theirs(c.checkpoint); err != nil || header != nil && !isCheckpoint(header) {
+		return err == nil, err
+	}
+	at, own, err := d.lastRecord(ctx, c)
+	if own == nil {
+		return false, err
+	}
+	header, err := theirs(at)
+	return header != nil && !bytes.Equal(own, header), err
+}
+
+// isCheckpoint tests xl_info for XLOG_CHECKPOINT_SHUTDOWN or XLOG_CHECKPOINT_ONLINE, and xl_rmid for RM_XLOG_ID.
+func isCheckpoint(header []byte) bool {
+	return header[16]&0xE0 == 0 && header[17] == 0 && !bytes.Equal(header[:4], make([]byte, 4))
+}
+
+// completeOn returns the timeline whose file has all of a segment. The file of a timeline that ends in the segment may be cut short or renamed.
+func (c *control) completeOn(history []span, number uint64) uint32 {
+	if at := slices.IndexFunc(history, func(s span) bool { return uint64(s.end)/c.segmentSize > number }); at >= 0 {
+		return history[at].timeline
+	}
+	return history[len(history)-1].timeline
+}
+
+func (c *control) segmentName(timeline uint32, number uint64) string {
+	perFile := 1 << 32 / c.segmentSize
+	return fmt.Sprintf("%08X%08X%08X", timeline, number/perFile, number%perFile)
+}
+
+// header returns the header of the record at a position, which can continue on the next page, or nil. read returns bytes of a segment.
+func (c *control) header(p native.Position, read func(number, offset, n uint64) []byte) []byte {
+	at := uint64(p)
+	first := min(recordHeader, c.pageSize-at%c.pageSize)
+	header := read(at/c.segmentSize, at%c.segmentSize, first)
+	if next := at + first; first < recordHeader {
+		offset := next%c.segmentSize + pageHeader
+		if offset == pageHeader {
+			offset = longPageHeader
+		}
+		header = append(header, read(next/c.segmentSize, offset, recordHeader-first)...)
+	}
+	if len(header) != recordHeader {
+		return nil
+	}
+	return header
+}
+
+var dumpedRecord = lazyregexp.New(`(?m)^rmgr: [^\n]*?, lsn: ([0-9A-F]+/[0-9A-F]+), prev `)
+
+// maxPagesBack limits the search for the last record, which may be followed by a long incomplete one.
+const maxPagesBack = 4096
+
+// lastRecord returns the position and the header of the replica's last complete record. The header is nil if none is found.
+func (d *Driver) lastRecord(ctx context.Context, c *control) (at native.Position, header []byte, err error) {
+	all, err := d.segments(c)
+	if len(all) == 0 {
+		return 0, nil, err
+	}
+	last := all[len(all)-1]
+	page := last.number * c.segmentSize
+	if err := d.asUser(func() error {
+		page += c.pageSize * uint64(sort.Search(int(c.segmentSize/c.pageSize)-1, func(i int) bool { return !d.hasPage(c, last, page+uint64(i+1)*c.pageSize) }))
+		return nil
+	}); err != nil {
+		return 0, nil, err
+	}
+	for back := uint64(0); at == 0 && back <= maxPagesBack && back*c.pageSize < page; back = max(2*back, 1) {
+		from := native.Position(page - back*c.pageSize)
+		tail := c.tail(all, last.timeline, from)
+		if len(tail) == 0 {
+			break
+		}
+		out, status, err := d.dumpWAL(ctx, tail, from)
+		if err != nil {
+			return 0, nil, err
+		} else if status < 0 {
+			return 0, nil, errors.New("pg_waldump was killed")
+		}
+		if records := dumpedRecord.FindAllStringSubmatch(out, -1); len(records) > 0 {
+			at = parseLSN(records[len(records)-1][1])
+		}
+	}
+	if at == 0 {
+		return 0, nil, nil
+	}
+	err = d.asUser(func() error {
+		header = c.header(at, func(number, offset, n uint64) []byte {
+			f, err := os.Open(filepath.Join(d.dataDir(), "pg_wal", c.segmentName(last.timeline, number)))
+			if err != nil {
+				return nil // a running standby has just recycled it
+			}
+			defer f.Close()
+			part := make([]byte, n)
+			read, _ := f.ReadAt(part, int64(offset))
+			return part[:read]
+		})
+		return nil
+	})
+	return at, header, err
+}
