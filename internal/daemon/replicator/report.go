@@ -18,8 +18,9 @@ import (
 )
 
 const (
-	unresponsive = 3 * time.Second // a standby that has not answered for this long is not waited for
-	alarmAfter   = 5 * time.Second // shorter problems are part of every start and failover
+	unresponsive = 3 * time.Second  // a standby that has not answered for this long is not waited for
+	stuckAfter   = 10 * time.Second // longer than the confirmation of a gap, after which the standby is cloned
+	alarmAfter   = 5 * time.Second  // shorter problems are part of every start and failover
 )
 
 // reported is what report remembers between two steps.
@@ -145,6 +146,9 @@ func (r *Replicator) ownReplica(f *decide.Facts) (own api.DatabaseReplica, state
 		}
 		if r.rejoinErr != nil {
 			own.Why = r.rejoinErr.Error()
+		} else if r.attached && !r.sample.Streaming && time.Since(r.appliedAt) >= stuckAfter && r.IsServed() {
+			own.Why = "the standby neither streams nor replays, although the primary answers. Its log has the cause. " +
+				"To clone the primary again, stop hanode on this node and move " + r.Runner.Spec().Replication.DataDirectory + " away"
 		}
 		return own, cluster.ReplicaOpen
 	case stopped:

@@ -24,6 +24,8 @@ type following struct {
 	grantAt    time.Time
 	attached   bool
 	comparedAt time.Time
+	applied    native.Position
+	appliedAt  time.Time       // when the standby last made progress, or had no reason to
 	saved      native.Position // the fork after which the divergent writes are saved
 	retry
 }
@@ -59,6 +61,9 @@ func (r *Replicator) follow(ctx context.Context, f *decide.Facts) time.Duration 
 	}
 	if r.grant != f.Grant {
 		r.grant, r.grantAt, r.attached = f.Grant, time.Now(), false
+	}
+	if !r.attached || r.sample.Applied != r.applied || r.sample.Streaming && f.InSync.Has(f.Self.Member) {
+		r.applied, r.appliedAt = r.sample.Applied, time.Now()
 	}
 	hurried, interval := !r.attached && time.Since(r.grantAt) < 3*time.Second, 2*time.Second
 	if hurried {
