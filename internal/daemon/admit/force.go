@@ -107,8 +107,13 @@ func force(c *snapshot.Detail, inv loss.Inventory, r api.ForceRequest, up cluste
 		do := "mount or repair its disk, or choose another node"
 		if target.Native && strings.HasSuffix(target.Why, api.DatabaseCloning) {
 			do = "wait until hanode status " + r.Service + " shows that the clone has ended or failed, and repeat the command"
+		} else if target.Native {
+			do = "start the node that has the database, or restore a backup to the data directory on " + r.To + " and repeat the command"
 		}
-		return nil, api.Refusal(what, r.To+" cannot open its replica, and forcing it would invalidate all other replicas. "+target.Why, do)
+		return nil, api.Refusal(what, r.To+" cannot open its replica, and forcing it would invalidate all other replicas: "+target.Why, do)
+	case target != nil && target.Reachable && !target.NoHistory && !target.Consistent && !target.Preserved: // insync.Active.MayLead would refuse it after the grant
+		return nil, api.Refusal(what, "the replica on "+r.To+" is damaged or its resync has not finished. It could not run the service, and forcing it would invalidate all other replicas",
+			`start or choose a node that has a complete replica. If there is none, see "A volume's disk is lost" in docs/troubleshooting/storage-failures.md`)
 	}
 	cmd := &state.ForceGrant{Service: s.No, Loses: r.Loses.Text}
 	cmd.Grant = lock.Grant{Epoch: s.Lock.Epoch, To: lock.Holder{Node: to.No, Inc: st.Group.Admission(to.No).Inc}, TTL: st.Timing().TTL}

@@ -100,6 +100,11 @@ func TestForce(t *testing.T) {
 	try("cloning", r, `refused~wait until hanode status db shows that the clone`, bLost, Inventory("a", "b"),
 		EditInventory("a", func(r *loss.Replica) { r.Native, r.Why = true, "it is cloning" }),
 		Report("db", "a", func(r *decide.Report) { r.Replica = cluster.ReplicaFailed }))
+	try("no clone", r, `refused~start the node that has the database`, bLost, Inventory("a", "b"),
+		EditInventory("a", func(r *loss.Replica) { r.Native, r.Why = true, "there is no database" }),
+		Report("db", "a", func(r *decide.Report) { r.Replica = cluster.ReplicaFailed }))
+	try("unfinished resync", to(Plan, "a"), `refused~resync has not finished`, behind, EditInventory("a", func(r *loss.Replica) { r.Consistent = false }))
+	try("repair with a snapshot", r, `log`, behind, EditInventory("a", func(r *loss.Replica) { r.Consistent, r.Preserved = false, true }))
 	try("restored database", to(Plan, "a", "b"), `Plan.Warnings~because it is old. The service*keep it as divergent data`,
 		behind, EditInventory("a", func(r *loss.Replica) { r.Native, r.Distrusted = true, "it is old. Run force" }))
 	changed := All(behind, EditInventory("a", func(r *loss.Replica) { r.Distrusted = "a job ran" }))
