@@ -84,7 +84,7 @@ func runImportPacemaker(ctx context.Context, e *env, files []string, o importOpt
 	if ctx.Err() != nil {
 		return errImportInterrupted
 	} else if err != nil {
-		return &api.Error{Code: api.CodeInvalid, What: "cannot import " + in.File, Why: err.Error(), Do: "if it is too large, import a part of the resources. Otherwise check --nodes, and " + exportCIB}
+		return &api.Error{Code: api.CodeInvalid, What: "cannot import " + in.File, Why: err.Error(), Do: "check --nodes, or import a part of the resources if it is too large. If it is incomplete, " + exportCIB}
 	}
 	if o.diagnose {
 		return e.diagnosed(r.Nodes, findingDiagnostics(r.Findings), func() { e.Next("hanode import pacemaker " + strings.Join(files, " ")) })

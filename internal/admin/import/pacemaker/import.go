@@ -77,9 +77,9 @@ type converter struct {
 	drbd          drbdConfig
 	fenceBlocks   []string
 	fenced        map[*node]bool
-	serverOmitted map[kind]bool     // the agents whose cloned server is redundant
-	nfsRoots      []*resource       // the cloned exports with fsid=0
-	volumeBelow   map[string]string // the path of a volume at or below each directory
+	serverOmitted map[kind]bool    // the agents whose cloned server is redundant
+	nfsRoots      []*resource      // the cloned exports with fsid=0
+	volumeBelow   map[string]claim // a volume at or below each directory
 	exportTable   []*tableExport
 	nfsCount      int // the services with NFS-Ganesha
 	targetCount   int // the services with tgtd
@@ -90,7 +90,7 @@ type converter struct {
 // Import converts a setup.
 func Import(in Input) (*Result, error) {
 	c := &converter{report: newReport(in.File), askAgent: in.MaySwitchOn, config: cmp.Or(in.CIB.Child("configuration"), in.CIB), ids: map[string]*element{},
-		resources: map[string]*resource{}, fenced: map[*node]bool{}, serverOmitted: map[kind]bool{}, volumeBelow: map[string]string{}}
+		resources: map[string]*resource{}, fenced: map[*node]bool{}, serverOmitted: map[kind]bool{}, volumeBelow: map[string]claim{}}
 	c.config.Walk(func(e *element) bool {
 		if id := e.Get("id"); id != "" && c.ids[id] == nil && !slices.Contains([]string{"resource_ref", "obj_ref", "role", "node"}, e.Name) {
 			c.ids[id] = e
@@ -184,8 +184,9 @@ func (c *converter) readNodes(given map[string]string) error {
 			return fmt.Errorf("it has more than %d nodes, which is the limit of a cluster with a witness", cluster.MaxMembers-1)
 		}
 		n := &node{uname: uname, name: cmp.Or(given[uname], memberName(uname, listed)), attributes: c.options("instance_attributes", e)}
-		if slices.Contains(names(c.nodes), n.name) {
-			return fmt.Errorf("two nodes would be named %s. Name them with --nodes a=HOST,b=HOST", convert.Printable(n.name))
+		if i := slices.Index(names(c.nodes), n.name); i >= 0 {
+			return fmt.Errorf("the nodes %s and %s would both be named %s. Name them with --nodes a=HOST,b=HOST",
+				convert.Printable(c.nodes[i].uname), convert.Printable(uname), convert.Printable(n.name))
 		}
 		c.nodes = append(c.nodes, n)
 		c.tell(e, convert.Carried, "node "+convert.Quote(n.name))

@@ -12,12 +12,12 @@ func withOperations(primitive, ops string) string {
 func TestNoPolicyIsDroppedAsNotNeeded(t *testing.T) {
 	options := func(text string) string { return "resource r0 { device /dev/drbd0; options { " + text + " } }" }
 	const stop = `<op id="halt" name="stop" interval="0" on-fail="block"/>`
-	ip := strings.Replace(address("ip", "192.0.2.5"), "</primitive>", meta("migration-threshold=1")+"</primitive>", 1)
+	ip := strings.Replace(address("ip", "192.0.2.5"), "</primitive>", meta("migration-threshold=1", "failure-timeout=60")+"</primitive>", 1)
 	requireMeanings(t, []meaning{
 		{name: "a minimum of replicas", resources: onVolume(data()), constraints: onDRBD, res: options("quorum majority; quorum-minimum-redundancy 2; on-no-quorum io-error;"),
 			want: list("not-carried quorum-minimum-redundancy", "otherwise quorum majority", "otherwise on-no-quorum")},
 		{name: "no minimum", resources: onVolume(data()), constraints: onDRBD, res: options("quorum off; quorum-minimum-redundancy 1;"), not: list("not-carried", "otherwise quorum")},
-		{name: "the threshold of an address", resources: wrap("group", "g", ip, unit("x")), want: list("otherwise migration-threshold=1")},
+		{name: "the threshold of an address", resources: wrap("group", "g", ip, unit("x")), want: list("otherwise migration-threshold=1", "otherwise failure-timeout=60")},
 		{name: "on-fail of a volume", resources: onVolume(withOperations(data(), stop)), constraints: onDRBD, want: list("does not apply on-fail=block")},
 		{name: "on-fail of a disk", resources: allFenced + withOperations(data("device=/dev/sdb"), stop), want: list("does not apply on-fail=block")},
 		{name: "the monitor of a role", resources: withOperations(ocf("x", "heartbeat:Dummy"), `<op name="monitor" interval="60" timeout="90"/><op name="monitor" interval="5" timeout="5" role="Master"/>`),
@@ -35,6 +35,8 @@ func TestNoStepTouchesARefusedPath(t *testing.T) {
 		{name: "a system directory", resources: onVolume(data("directory=/var/lib")), constraints: onDRBD, want: list(comment, "/var/lib is a system directory"), not: list("mv -T", "rsync", "volume adopt")},
 		{name: "below another", resources: onVolume(data(), second("/srv/data/log")), constraints: onDRBD, res: twoVolumes, want: list(comment, "overlaps with the volume at /srv/data"), not: list("--from /srv/data/log")},
 		{name: "above another", resources: onVolume(second("/srv/data/log"), data()), constraints: onDRBD, res: twoVolumes, want: list(comment), not: list("mv -T /srv/data ")},
+		{name: "in another service", resources: onVolume(data()) + wrap("master", "ms2", ocf("r2", "linbit:drbd", "drbd_resource=r1")) + second("/srv/data/log"), constraints: onDRBD,
+			res: "resource r0 { device /dev/drbd0; } resource r1 { device /dev/drbd1; }", want: list(comment+`"g"`, comment+`"fs2"`)},
 		{name: "next to another", resources: onVolume(data(), second("/srv/data2")), constraints: onDRBD, res: twoVolumes, not: list(comment)},
 	})
 }
@@ -42,6 +44,7 @@ func TestNoStepTouchesARefusedPath(t *testing.T) {
 func TestTheReportGivesEachTrueCause(t *testing.T) {
 	requireMeanings(t, []meaning{
 		{name: "two causes", resources: strings.Replace(ocf("x", "acme:thing"), "</primitive>", meta("target-role=Stopped")+"</primitive>", 1), want: list("is disabled in Pacemaker", "needs power fencing")},
+		{name: "a dependent service has steps", resources: unit("x", meta("is-managed=false")) + unit("y"), constraints: `<rsc_order first="x" then="y"/>`, want: list("later: pcs resource disable --wait y")},
 		{name: "a cycle", resources: wrap("group", "g", unit("x"), unit("y")), constraints: `<rsc_order first="y" then="x"/>`, want: list("y starts both before and after x")},
 		{name: "a group with one reference", resources: unit("x") + wrap("group", "g", unit("y"), `<primitive_ref id="x"/>`), want: list(comment+`"g"`, comment+`"x"`)},
 		{name: "other hosts", resources: onVolume(data()), constraints: onDRBD, res: "resource r0 { device /dev/drbd0; on p {} on q {} }",

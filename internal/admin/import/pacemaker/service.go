@@ -381,8 +381,10 @@ func (c *converter) onFailure(s *service) {
 		if n, _ := score(r.meta.value("migration-threshold")); s.processes[r] && n > 0 && n < threshold {
 			strictest, threshold = r, n
 		}
-		if !s.processes[r] && r.why == "" && r.kind != kindRedundant && (r.own["migration-threshold"] != nil || len(s.processes) == 0) {
-			c.tell(r.meta["migration-threshold"], convert.Otherwise, "on_failure counts only the failures of processes and checks. hanode monitors virtual IPs and volumes itself")
+		for _, name := range []string{"migration-threshold", "failure-timeout"} {
+			if !s.processes[r] && r.why == "" && r.kind != kindRedundant && (r.own[name] != nil || len(s.processes) == 0) {
+				c.tell(r.meta[name], convert.Otherwise, "on_failure counts only the failures of processes and checks. hanode monitors virtual IPs and volumes itself")
+			}
 		}
 	}
 	where := " in on_failure of service " + convert.Quote(s.name)

@@ -24,7 +24,7 @@ func (c *converter) writeSpec(clusterBlock string) (string, error) {
 		count := 0
 		for _, s := range c.services {
 			if count == cluster.MaxServices && s.blocked == "" {
-				s.block(s.origin.element, fmt.Sprintf("a cluster can have at most %d services", cluster.MaxServices))
+				s.block(s.origin.element, fmt.Sprintf("a cluster can have at most %d services. Group resources that run together, or use a second cluster", cluster.MaxServices))
 			}
 			if s.inSpec() {
 				part := s.text()

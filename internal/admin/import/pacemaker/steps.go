@@ -49,7 +49,7 @@ func (c *converter) migrationSteps() {
 			if len(s.volumes)+len(ofKind(s.members, kindDatabase)) > 0 {
 				apply = append(apply, "hanode wait "+s.name+" --for protected")
 			}
-		} else if s.blocked != "" && len(s.nodes) > 0 && len(s.volumes)+len(s.setup) > 0 {
+		} else if s.blocked != "" && len(s.nodes) > 0 && slices.ContainsFunc(s.members, func(r *resource) bool { return r.why == "" && r.kind != kindDRBD && r.kind != kindRedundant }) {
 			steps := s.handover(prerequisites[s])
 			if slices.ContainsFunc(s.members, func(r *resource) bool { return r.why != "" }) {
 				steps[0].What += " The steps neither copy nor set up the resources that were not converted."

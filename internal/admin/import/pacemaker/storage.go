@@ -257,22 +257,30 @@ const neutralOptions = `defaults rw async auto noauto _netdev nofail atime noati
 	user_xattr barrier nobarrier data commit errors discard nodiscard stripe journal_checksum dioread_nolock delalloc nodelalloc nouuid inode32 inode64 attr2 logbufs
 	logbsize allocsize largeio sunit swidth noquota ssd space_cache`
 
-// claimPath records the absolute path of a volume, or returns how it overlaps with an earlier one.
-func (c *converter) claimPath(dir string) string {
-	if !path.IsAbs(dir) {
-		return ""
+// claim is the path of a volume, and its Filesystem resource.
+type claim struct {
+	dir string
+	fs  *resource
+}
+
+// claimPath records the path of a volume, or returns why it cannot be one. The service of an overlapping volume becomes a comment too,
+// because its steps would move a directory with the other mount in it.
+func (c *converter) claimPath(fs *resource, dir string) string {
+	if why := spec.WhyNotMountPoint(dir); why != "" {
+		return why
 	}
 	other := c.volumeBelow[dir]
 	for p := dir; p != "/"; p = path.Dir(p) {
-		if c.volumeBelow[p] == p {
-			other = p
+		if c.volumeBelow[p].dir == p {
+			other = c.volumeBelow[p]
 		}
 	}
-	if other != "" {
-		return dir + " overlaps with the volume at " + other
+	if other.fs != nil {
+		other.fs.service.block(other.fs.element, "its volume at "+other.dir+" overlaps with "+fs.id+". Choose separate directories, change them in the exported CIB, and import again")
+		return dir + " overlaps with the volume at " + other.dir
 	}
 	for p := dir; p != "/"; p = path.Dir(p) {
-		c.volumeBelow[p] = dir
+		c.volumeBelow[p] = claim{dir, fs}
 	}
 	return ""
 }
@@ -291,7 +299,7 @@ func (c *converter) filesystem(s *service, fs *resource) {
 		}
 	}
 	dir := path.Clean(fs.params.value("directory"))
-	if why := cmp.Or(spec.WhyNotMountPoint(dir), c.claimPath(dir)); why != "" { // the steps would move that directory
+	if why := c.claimPath(fs, dir); why != "" { // the steps would move that directory
 		fs.refuse("it cannot become a volume, because " + why + ". Choose a directory that only this application uses, change its paths in the exported CIB, and import again")
 		return
 	}
