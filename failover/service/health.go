@@ -3,6 +3,7 @@ package service
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
@@ -167,6 +168,9 @@ func (s *Runner) noteFailure(why, then string) { s.noteFailureAs(s.role(), why, 
 func (s *Runner) noteFailureAs(role, why, then string) { s.recordFailure(role, why, then, false) }
 
 func (s *Runner) recordFailure(role, why, then string, missingPage bool) {
+	if strings.Contains(why, "Permission denied") { // a confined program cannot say more
+		why += " (hanode verify " + s.Name + " also shows denials by SELinux or AppArmor)"
+	}
 	s.mu.Lock()
 	if role != s.role() {
 		s.mu.Unlock()

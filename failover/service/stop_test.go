@@ -20,6 +20,19 @@ func TestAShutdownSyncsEvenAfterAnError(t *testing.T) {
 	}
 }
 
+func TestADeniedProgramPointsToVerify(t *testing.T) {
+	withRig(t, "", func(r *rig) {
+		r.serve()
+		r.noteFailure("cannot open PG_VERSION: Permission denied", "failover")
+		r.wantHealth("failed failover")
+		r.locked(func() {
+			if !strings.Contains(fmt.Sprint(r.health), "hanode verify db") {
+				r.t.Errorf("the health is %+v", r.health)
+			}
+		})
+	})
+}
+
 func TestAShutdownDuringAKillIsNotAFailure(t *testing.T) {
 	withRig(t, "", func(r *rig) {
 		r.serve()
