@@ -75,7 +75,7 @@ func runJoin(ctx context.Context, e *env, o joinOptions) error {
 		fmt.Fprintln(w)
 		o.daemonSetup.say(e, unit)
 		if !res.Vote {
-			e.Say("this node gets its vote automatically once it has caught up and the cluster has three members")
+			e.Say("this node gets its vote automatically once it has caught up, unless the number of voters would be even or above seven")
 		}
 		e.sayWarnings(warnings)
 		e.Next(res.Next...)

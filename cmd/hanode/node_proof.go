@@ -61,7 +61,7 @@ func (n *newcomer) proves(ctx context.Context, e *env, b api.Backend, step func(
 	return e.Print(out, func(w io.Writer) {
 		fmt.Fprintf(w, "%s is now a %s of cluster %s; TCP and UDP work in both directions (%s)\n", out.Name, out.Role, out.Cluster, n.at)
 		if !out.Vote {
-			e.Say("the new member gets its vote automatically once it has caught up and the cluster has three members")
+			e.Say("the new member has no vote. Votes are assigned automatically, to an odd number of at least three members")
 		}
 		e.Next(out.Next...)
 	})
@@ -73,7 +73,7 @@ func (n *newcomer) lacks(st *api.Status) string {
 	switch {
 	case m == nil || m.State == api.MemberSilent || m.Version == "":
 		return "no heartbeat has been received from it"
-	case !m.Vote && len(st.Members) >= 3 && st.Cluster.Votes.Total != 2: // with two votes the next one comes with the next member
+	case m.State == api.MemberJoining && len(st.Members) >= 3 && st.Cluster.Votes.Total != 2: // with two votes, the next one comes with the next member
 		return "it has no vote yet"
 	}
 	return down(m.Links, st.Node, n.name)
