@@ -26,7 +26,7 @@ func (d *Driver) SaveDivergent(ctx context.Context, fork native.Position) error 
 	if err != nil {
 		return err
 	}
-	timeline, all, err := d.ownWAL(&c)
+	timeline, all, err := d.ownWAL(&c, fork)
 	if err != nil {
 		return err
 	}

@@ -129,9 +129,13 @@ func parseHistory(file string) (spans []span) {
 	return spans
 }
 
-// ownWAL returns the replica's latest timeline, and all its segments.
-func (d *Driver) ownWAL(c *control) (timeline uint32, all []segment, err error) {
-	if all, err = d.segments(c); len(all) == 0 {
+// passed reports whether the files may contain changes from after a position.
+func (c *control) passed(p native.Position) bool { return c.reached > p || c.checkpoint == p }
+
+// ownWAL returns the replica's latest timeline, and all its segments. A replica that has passed the end of the timeline in its control
+// file is still on that one, even if it has restored segments of a later timeline from an archive.
+func (d *Driver) ownWAL(c *control, end native.Position) (timeline uint32, all []segment, err error) {
+	if all, err = d.segments(c); len(all) == 0 || c.passed(end) {
 		return c.timeline, nil, err
 	}
 	return max(c.timeline, all[len(all)-1].timeline), all, err
@@ -154,12 +158,18 @@ func (d *Driver) dumpWAL(ctx context.Context, tail []segment, from native.Positi
 
 // relate compares the data directory with the primary's history, whose last span is its current timeline. oldest is its first segment.
 func (d *Driver) relate(ctx context.Context, c *control, history []span, oldest uint64) (native.Relation, native.Position, error) {
-	timeline, all, err := d.ownWAL(c)
+	find := func(timeline uint32) int {
+		return slices.IndexFunc(history, func(s span) bool { return s.timeline == timeline })
+	}
+	at := find(c.timeline)
+	if at < 0 {
+		return native.Unrelated, 0, nil
+	}
+	timeline, all, err := d.ownWAL(c, history[at].end)
 	if err != nil {
 		return 0, 0, err
 	}
-	at := slices.IndexFunc(history, func(s span) bool { return s.timeline == timeline })
-	if at < 0 {
+	if at = find(timeline); at < 0 {
 		return native.Unrelated, 0, nil
 	}
 	if own, err := d.readFile(filepath.Join(d.dataDir(), "pg_wal", fmt.Sprintf("%08X.history", timeline))); err == nil && !slices.Equal(parseHistory(string(own)), history[:at]) {
@@ -177,7 +187,7 @@ func (d *Driver) relate(ctx context.Context, c *control, history []span, oldest 
 			return native.Diverged, fork, nil
 		}
 	}
-	if c.reached > fork || c.checkpoint == fork { // it has passed the fork, and no longer has the WAL from there
+	if c.passed(fork) { // it no longer has the WAL from there
 		return native.Unrelated, 0, nil
 	}
 	end := c.replayable(all, history)

@@ -113,3 +113,24 @@ func TestReplicationComparesTheLastRecordOfAFormerPrimary(t *testing.T) {
 	b.awaitAlarm("divergent", dbData+".hanode/divergent/data-")
 	b.requireRowsOnA()
 }
+
+// The former primary restores a segment of the new timeline as soon as it has replayed its own WAL.
+func TestReplicationRewindsAFormerPrimaryThatReadsAnArchive(t *testing.T) {
+	longReplicationTest(t)
+	b := newDBBed(t, "", "a", "b")
+	b.on("a", "mkdir -m 777 "+b.shared+`/wal; echo "archive_mode = on
+archive_command = 'cp %p `+b.shared+`/wal/%f'
+restore_command = 'cp `+b.shared+`/wal/%f %p'" >>`+dbData+"/postgresql.conf")
+	b.applySpec(b.serviceSpec("wan", "", ""))
+	b.awaitInSync()
+	b.dieWithUnsentWAL()
+	b.powerOn("b")
+	b.awaitActive("b")
+	b.until("b has archived its timeline", func() bool {
+		_, _ = b.sql(jobVIP, time.Second, "select pg_switch_wal()")
+		return b.on("b", "ls "+b.shared+"/wal | grep '^000000020' || true") != ""
+	})
+	b.powerOn("a")
+	b.awaitAlarm("divergent", dbData+".hanode/divergent/wal-1-")
+	b.requireRowsOnA()
+}
