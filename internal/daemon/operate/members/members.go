@@ -160,7 +160,6 @@ func (b *Handlers) Leave(ctx context.Context, r api.LeaveRequest, p api.Progress
 	}
 	// MemberRemove checks again after the drain. This check keeps a refused command from moving or stopping anything.
 	removal := b.assessRemoval(ctx, "removal", name)
-	b.assessUnreleased(&removal)
 	if err := removal.Check(r.Order); err != nil {
 		return nil, err
 	}

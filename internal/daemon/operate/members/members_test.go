@@ -38,6 +38,8 @@ func TestRemovingAMember(t *testing.T) {
 		"MemberRemove:{Name:b}", "!only in-sync")
 	when("node block", func(r *rig) { r.ApplySpec(`node "b" { capacity = 1 }`) }, "refers to b (a node block)")
 	when("discard", func(r *rig) { r.behind, r.order.Discard = "a", []string{"db"} }, "by alice; discarded:", "MemberRemove:")
+	when("newest replica of a deleted service", func(r *rig) { r.SetInSync("db", "b"); r.ApplySpec("cluster {}"); dryRun(r) },
+		"Unknown:true", "may have the only current files of the removed service db", "!Verdict:nothing")
 	when("only in-sync replica", func(r *rig) { stopDB(r); r.SetInSync("db", "b") },
 		"b is the only in-sync replica of db", "hanode force db --to a")
 }

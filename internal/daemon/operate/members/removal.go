@@ -22,6 +22,15 @@ import (
 type removal struct {
 	inventory.Guard
 	warnings []string
+	unknown  []string // risks that need no --discard
+}
+
+// Fill adds the risk to a plan.
+func (r *removal) Fill(plan *api.Plan, o api.Order) *api.Plan {
+	if r.Guard.Fill(plan, o); plan.Risk.None() && len(r.unknown) > 0 {
+		plan.Risk = api.Risk{Unknown: true, Text: strings.Join(r.unknown, "; ")}
+	}
+	return plan
 }
 
 // assessRemoval asks the loss rule about every service that has a replica on a member.
@@ -41,6 +50,17 @@ func (b *Handlers) assessRemoval(ctx context.Context, what, name string) removal
 		r.Answers = append(r.Answers, loss.Answer{Service: service,
 			Sentence: fmt.Sprintf("the excluded nodes would start %s without the writes that %s has accepted since their exclusion", service, name)})
 		r.Remedies = append(r.Remedies, fmt.Sprintf("let an excluded node of %s reach %s again", service, name))
+	}
+	// Only the member itself knows whether it has released its volumes, or has ever had any.
+	st := b.Cluster.Snapshot().State()
+	for i := range st.Gone {
+		if service := st.Gone[i].Name; name != b.Self && slices.Equal(inventory.LastInSync(st, service), []string{name}) {
+			r.unknown = append(r.unknown, "no other member is known to have all writes of the removed service "+service)
+			r.warnings = append(r.warnings, fmt.Sprintf("%s may have the only current files of the removed service %s. Only a member can run hanode volume release", name, service))
+		}
+	}
+	if name == b.Self {
+		b.assessUnreleased(&r)
 	}
 	return r
 }
