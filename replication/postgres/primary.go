@@ -104,6 +104,9 @@ where s.backend_type = 'startup' and c.backend_type = 'client backend' and c.pid
 // Promote asks a standby to become the primary, and does not wait for that. The slots come first, because the checkpoint after
 // a promotion removes WAL that the other nodes need.
 func (d *Driver) Promote(ctx context.Context, standbys cluster.MemberSet) error {
+	if err := d.guardPromotion(); err != nil {
+		return err
+	}
 	_ = d.keepSlots(ctx, standbys) // Serve repeats this, and reports its errors
 	if _, err := d.query(ctx, `select pg_promote(false)`); err == nil {
 		_, _ = d.query(ctx, unblockReplay) // the caller repeats the promotion until it has ended
@@ -129,6 +132,9 @@ select pg_create_physical_replication_slot(s, true) from unnest(%[1]s) s where s
 
 // Serve provides what standbys need from a primary: their slots, their role, and the number of the tenure.
 func (d *Driver) Serve(ctx context.Context, tenure cluster.Epoch, standbys cluster.MemberSet) error {
+	if err := d.removeGuard(); err != nil {
+		return err
+	}
 	if err := d.keepSlots(ctx, standbys); err != nil {
 		return fmt.Errorf("cannot create the replication slots: %w", err)
 	}

@@ -187,7 +187,7 @@ func (d *Driver) Prepare(primary bool, w native.Waits) error {
 			return err
 		}
 	}
-	if err := d.removeStaleLock(); err != nil {
+	if err := errors.Join(d.removeStaleLock(), d.removeGuard()); err != nil {
 		return err
 	}
 	_, err := d.configure(

@@ -235,7 +235,7 @@ func (r *Replicator) whyUnusable(f *decide.Facts) error {
 	case native.Unmanaged:
 		return fmt.Errorf("%s has not been compared with the primary", dir)
 	case native.NotPrimary:
-		return fmt.Errorf("%s is a standby, and another node may have newer data. Stop and remove the service, and apply it again with the primary's node first in nodes%s", dir, force)
+		return fmt.Errorf("%s is a standby or a backup of one, and another node may have newer data. Stop and remove the service, and apply it again with the primary's node first in nodes%s", dir, force)
 	case native.Altered:
 		return fmt.Errorf("the standby in %s was promoted, or started as a primary, outside hanode%s", dir, force)
 	case native.Restarted:

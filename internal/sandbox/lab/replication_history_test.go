@@ -83,18 +83,29 @@ func TestReplicationRepeatsAnInterruptedPromotion(t *testing.T) {
 	b.applySpec(b.serviceSpec("wan", "", ""))
 	b.awaitInSync()
 	b.mustSQL(jobVIP, "insert into acks values (1), (2), (3), (4)")
+	b.interruptPromotion()
+	b.kill("b")
+	b.powerOnAfter("b", "rm "+dbData+"/standby.signal "+dbData+"/promote")
+	b.requireNewTimeline()
+}
+
+// interruptPromotion kills a, and returns when b's frozen startup process has been asked to promote.
+func (b *dbBed) interruptPromotion() {
+	b.Helper()
 	b.signalDB("b", "STOP", "startup")
 	b.kill("a")
 	b.until("b is being promoted", func() bool { return b.on("b", "test -e "+dbData+"/promote && echo yes || true") == "yes" })
-	b.kill("b")
-	b.powerOnAfter("b", "rm "+dbData+"/standby.signal "+dbData+"/promote")
+}
+
+func (b *dbBed) requireNewTimeline() {
+	b.Helper()
 	b.awaitActive("b")
 	b.until("b accepts writes", func() bool {
 		_, err := b.sql(jobVIP, 5*time.Second, "create table if not exists filler as select generate_series(1, 5000)")
 		return err == nil
 	})
 	if got := b.mustSQL(jobVIP, "select left(pg_walfile_name(pg_current_wal_lsn()), 8)"); got[0] != "00000002" {
-		t.Fatalf("b continues on timeline %s", got[0])
+		b.Fatalf("b continues on timeline %s", got[0])
 	}
 	b.powerOn("a")
 	b.requireRowsOnA()
@@ -133,4 +144,17 @@ restore_command = 'cp `+b.shared+`/wal/%f %p'" >>`+dbData+"/postgresql.conf")
 	b.powerOn("a")
 	b.awaitAlarm("divergent", dbData+".hanode/divergent/wal-1-")
 	b.requireRowsOnA()
+}
+
+// The server crashes, and is restarted without hanode, after the promotion has removed standby.signal.
+func TestReplicationRepeatsAPromotionThatCrashed(t *testing.T) {
+	longReplicationTest(t)
+	b := newDBBed(t, "", "a", "b")
+	b.applySpec(b.serviceSpec("wan", "", ""))
+	b.awaitInSync()
+	b.mustSQL(jobVIP, "insert into acks values (1), (2), (3), (4)")
+	b.interruptPromotion()
+	b.on("b", "rm "+dbData+"/standby.signal "+dbData+"/promote")
+	b.signalDB("b", "KILL", "startup")
+	b.requireNewTimeline()
 }
