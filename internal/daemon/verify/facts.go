@@ -230,7 +230,8 @@ type Volume struct {
 	Links     Fact[[]string] // symbolic links to directories outside the volumes
 	WriteRate Fact[int64]    // bytes per second, on the active node
 
-	ImageBytes Fact[int64] // disk space that its image occupies
+	Label      Fact[string] // the SELinux label of its mount; empty without SELinux
+	ImageBytes Fact[int64]  // disk space that its image occupies
 }
 
 // Exit is the result of a command.

@@ -97,6 +97,10 @@ func raised(code, object string) func(*bed) {
 	}
 }
 
+func labeled(kind string) string {
+	return "20 1 8:1 / / rw - ext4 /dev/sda1 rw\n21 20 0:40 / @DIR@/vol rw - fuse.hanode hanode:db/data rw,context=system_u:object_r:" + kind + ":s0,allow_other"
+}
+
 func mounted(kind, options string) func(*bed) {
 	return sys("/proc/self/mountinfo", "20 1 8:1 / / rw - ext4 /dev/sda1 rw\n21 20 8:2 / @DIR@ "+options+" - "+kind+" /dev/sdb "+options)
 }
@@ -182,6 +186,10 @@ var hostFaults = []fault{
 	planted("parity.locale", warn, sys("/etc/default/locale", `LANG="de_DE.UTF-8"`)),
 	planted("parity.trusted-certificates", warn, sys("/etc/ssl/certs/ca-certificates.crt", "OTHER ROOTS")),
 	planted("parity.confinement", warn, sys("/sys/fs/selinux/enforce", "1")),
+	planted("parity.confinement", warn, func(b *bed) { b.put(b.b, "/proc/self/mountinfo", labeled("var_t")) }, func(b *bed) {
+		b.put(b.a, "/proc/self/mountinfo", labeled("postgresql_db_t"))
+		b.put(b.b, "/proc/self/mountinfo", labeled("postgresql_db_t"))
+	}),
 	planted("parity.sysctls", warn, sys("/proc/sys/vm/max_map_count", "262144")),
 	planted("parity.huge-pages", warn, sys("/proc/meminfo", "HugePages_Total: 512")),
 	planted("parity.cpus", warn, sys("/proc/stat", "cpu  1\ncpu0 1")),

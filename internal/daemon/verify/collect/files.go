@@ -1,6 +1,7 @@
 package collect
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -183,7 +184,7 @@ func (c *collection) mountOf(path string) (out verify.FileSystem, _ error) {
 			if f := strings.Fields(line); len(f) > 6 && !protects[m.ID] && (m.Point == "/" || verify.Within(m.Point, path)) && len(m.Point) >= len(out.Point) {
 				out = verify.FileSystem{Point: m.Point, Type: m.Type, Device: m.Dev}
 				for option := range strings.SplitSeq(f[5]+","+f[len(f)-1], ",") {
-					if len(option) < 32 { // longer ones are paths
+					if len(option) < 32 || strings.HasPrefix(option, "context=") { // other long ones are paths
 						out.Options = append(out.Options, option)
 					}
 				}
@@ -194,6 +195,20 @@ func (c *collection) mountOf(path string) (out verify.FileSystem, _ error) {
 		return out, fmt.Errorf("no mount contains %s", path)
 	}
 	return out, nil
+}
+
+// labelOf returns the SELinux label with which a volume is mounted, or "".
+func (c *collection) labelOf(path string) (string, error) {
+	mount, err := c.mountOf(path)
+	if err != nil || mount.Point != path {
+		return "", cmp.Or(err, fmt.Errorf("%s is not mounted", path))
+	}
+	for _, option := range mount.Options {
+		if label, ok := strings.CutPrefix(option, "context="); ok {
+			return strings.Trim(label, `"`), nil
+		}
+	}
+	return "", nil
 }
 
 func (c *collection) fileSystem(path string) (verify.FileSystem, error) {

@@ -51,6 +51,9 @@ func (c *collection) deployment(ctx context.Context, s Service) verify.Deploymen
 		if one.Unlisted.Why = one.FS.Why; one.FS.Known && !c.BeforeMove {
 			one.Unlisted = verify.Of(c.unlisted(one.FS.Value))
 		}
+		if !c.BeforeMove {
+			one.Label = verify.Of(c.labelOf(v.Path))
+		}
 		if v.Image() {
 			one.ImageBytes = verify.Of(image.Allocated(v.Backing + "/tree"))
 		}
