@@ -22,6 +22,11 @@ func LastInSync(st *state.State, service string) (nodes []string) {
 	return nodes
 }
 
+// Forgotten reports whether a service was deleted so long ago that the log no longer says which members were in sync.
+func Forgotten(st *state.State, service string) bool {
+	return st.ServiceByName(service) == nil && !slices.ContainsFunc(st.Gone, func(s state.Service) bool { return s.Name == service })
+}
+
 // AssessUnreleased adds a node's unreleased volumes of a deleted service to the guard, if no other member is known to have all its writes.
 func (g *Guard) AssessUnreleased(st *state.State, node, service string, volumes []string) {
 	if len(volumes) == 0 || !slices.Equal(LastInSync(st, service), []string{node}) {

@@ -87,6 +87,13 @@ func TestLeavingTheCluster(t *testing.T) {
 		}
 	}
 	when("newest replica of a deleted service", unreleased("a"), "error(refused)", "hanode volume release db/data", "--discard db", noEffect)
+	when("replica of a service that the log has forgotten", func(r *rig) {
+		unreleased("a", "b")(r)
+		if err := os.Rename(r.h.StateDir+"/volumes/db.json", r.h.StateDir+"/volumes/old.json"); err != nil {
+			t.Error(err)
+		}
+		dryRun(r)
+	}, "Unknown:true", "has unreleased volumes of old", "!Verdict:nothing")
 	when("one of two replicas of a deleted service", unreleased("a", "b"), "a was removed")
 	when("verification fails", failing("Verify"), "error(failed) injected", nothingLogged)
 	when("drain times out", stillActive, "error(timeout)", "Undrain:true", "!MemberRemove:", "!End(")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -68,9 +69,18 @@ func (b *Handlers) assessRemoval(ctx context.Context, what, name string) removal
 // assessUnreleased adds this node's volumes of deleted services. They can be released only while it is a member.
 func (b *Handlers) assessUnreleased(r *removal) {
 	st := b.Cluster.Snapshot().State()
-	for i := range st.Gone {
-		k, _ := disks.Read(filepath.Join(b.StateDir, "volumes", st.Gone[i].Name+".json")) // it may never have had a volume here
-		r.AssessUnreleased(st, b.Self, st.Gone[i].Name, slices.Sorted(maps.Keys(k.Had)))
+	files, _ := os.ReadDir(filepath.Join(b.StateDir, "volumes")) // the node may never have had a volume
+	for _, file := range files {
+		service, isRecord := strings.CutSuffix(file.Name(), ".json")
+		if !isRecord {
+			continue
+		}
+		k, _ := disks.Read(filepath.Join(b.StateDir, "volumes", file.Name()))
+		r.AssessUnreleased(st, b.Self, service, slices.Sorted(maps.Keys(k.Had)))
+		if len(k.Had) > 0 && inventory.Forgotten(st, service) {
+			r.unknown = append(r.unknown, "the cluster no longer knows which replica of the removed service "+service+" is current")
+			r.warnings = append(r.warnings, fmt.Sprintf("%s has unreleased volumes of %s, which may be their only current files. Only a member can run hanode volume release", b.Self, service))
+		}
 	}
 }
 

@@ -256,6 +256,9 @@ func (b *Handlers) releaseVolume(ctx context.Context, r api.VolumeRequest, p api
 	if current := inventory.LastInSync(b.Cluster.Snapshot().State(), r.Service); len(current) > 0 && !slices.Contains(current, self) {
 		out.Text = append(out.Text, fmt.Sprintf("warning: this replica may be missing acknowledged writes, because %s was not in sync when %s was removed. Use the files on %s instead",
 			self, r.Service, strings.Join(current, " or ")))
+	} else if inventory.Forgotten(b.Cluster.Snapshot().State(), r.Service) {
+		out.Text = append(out.Text, "warning: it is unknown whether this replica has every acknowledged write, because the cluster has no record of "+r.Service+
+			". If other nodes had replicas, compare their files before you delete any")
 	}
 	if at.Removed && served != "" { // otherwise finish examines it
 		data, _ := b.DataID(at.Backing) // without it, no state is found

@@ -79,10 +79,11 @@ func TestRelease(t *testing.T) {
 	}, stored(journal.State{Whole: true}), write("data.back/tree/f", ""),
 		keeps(disks.Kept{Had: map[string]disks.Place{"data": at}}))
 	r, both := request{Volume: "data"}, keeps(disks.Kept{Had: map[string]disks.Place{"data": at, "logs": at}})
-	try("released", r, `file=data/f | !kept | !Text > Text | log`)
+	deleted := func(inSync ...string) Step { return All(db(files), onB, InSync("db", inSync...), Spec("cluster {}")) }
+	try("released", r, `file=data/f | !kept | !Text > Text | log`, deleted("a", "b"))
+	try("forgotten by the log", r, `Text~warning: it is unknown whether | file=data/f | log`)
 	try("changed from outside", r, `Text~warning: this replica*replaced with a copy | file=data/f | log`,
 		stored(journal.State{Whole: true, Stamped: []string{"data"}}))
-	deleted := func(inSync ...string) Step { return All(db(files), onB, InSync("db", inSync...), Spec("cluster {}")) }
 	try("out of sync when it was deleted", request{Order: Plan, Volume: "data"}, `Text~warning: this replica may be missing*files on b instead`, deleted("b"))
 	try("in sync when it was deleted", r, `!Text~warning | log`, deleted("a", "b"))
 	removed := at
