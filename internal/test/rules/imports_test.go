@@ -179,7 +179,7 @@ var mayImport = map[string][]string{
 	"internal/daemon/operate/upkeep": {"cluster", "failover", "replication/loss", "internal/api", "internal/base/pki", "internal/daemon/commit",
 		"internal/daemon/inventory", "internal/daemon/local", "internal/daemon/membership", "internal/daemon/peers", "internal/daemon/snapshot",
 		"internal/daemon/status", "internal/daemon/admit"},
-	"internal/daemon/operate/volumes": {"cluster", "replication", "internal/api", "internal/base/boottime", "internal/daemon/disks",
+	"internal/daemon/operate/volumes": {"cluster", "replication", "internal/api", "internal/base/boottime", "internal/base/selinux", "internal/daemon/disks",
 		"internal/daemon/site", "internal/daemon/commit", "internal/daemon/inventory", "internal/daemon/local", "internal/daemon/peers",
 		"internal/daemon/restorepoints", "internal/daemon/snapshot", "internal/daemon/status"},
 	"internal/daemon/operate/specs": {"cluster", "failover", "replication/loss", "internal/api", "internal/daemon/site",

@@ -17,6 +17,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/boottime"
+	"github.com/hanode/hanode/internal/base/selinux"
 	"github.com/hanode/hanode/internal/daemon/commit"
 	"github.com/hanode/hanode/internal/daemon/disks"
 	"github.com/hanode/hanode/internal/daemon/inventory"
@@ -283,6 +284,10 @@ func (b *Handlers) releaseVolume(ctx context.Context, r api.VolumeRequest, p api
 	}
 	if left {
 		out.Text = append(out.Text, "the divergent writes of this replica remain in "+filepath.Join(at.Backing, "divergent"))
+	}
+	if selinux.Enabled() {
+		out.Text = append(out.Text, "the files still have the SELinux labels of the backing directory, so relabel them before a confined program uses them")
+		out.Next = append(out.Next, "restorecon -R "+to)
 	}
 	out.Next = append(out.Next, "ls "+to)
 	file = filepath.Join(to, image.FileName)

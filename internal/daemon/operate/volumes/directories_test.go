@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/selinux"
 	"github.com/hanode/hanode/internal/daemon/disks"
 	. "github.com/hanode/hanode/internal/test/handlertest"
 	"github.com/hanode/hanode/internal/test/nstest"
@@ -81,6 +82,10 @@ func TestRelease(t *testing.T) {
 	r, both := request{Volume: "data"}, keeps(disks.Kept{Had: map[string]disks.Place{"data": at, "logs": at}})
 	deleted := func(inSync ...string) Step { return All(db(files), onB, InSync("db", inSync...), Spec("cluster {}")) }
 	try("released", r, `file=data/f | !kept | !Text > Text | log`, deleted("a", "b"))
+	enabled := selinux.Enabled
+	selinux.Enabled = func() bool { return true }
+	try("with SELinux", r, `Next~restorecon -R | log`, deleted("a", "b"))
+	selinux.Enabled = enabled
 	try("forgotten by the log", r, `Text~warning: it is unknown whether | file=data/f | log`)
 	try("changed from outside", r, `Text~warning: this replica*replaced with a copy | file=data/f | log`,
 		stored(journal.State{Whole: true, Stamped: []string{"data"}}))
