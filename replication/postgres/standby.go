@@ -136,7 +136,7 @@ func (c *control) passed(p native.Position) bool { return c.reached > p || c.che
 // file is still on that one, even if it has restored segments of a later timeline from an archive.
 func (d *Driver) ownWAL(c *control, end native.Position) (timeline uint32, all []segment, err error) {
 	if all, err = d.segments(c); len(all) == 0 || c.passed(end) {
-		return c.timeline, nil, err
+		return c.timeline, all, err
 	}
 	return max(c.timeline, all[len(all)-1].timeline), all, err
 }
@@ -168,6 +168,13 @@ func (d *Driver) relate(ctx context.Context, c *control, history []span, oldest 
 	timeline, all, err := d.ownWAL(c, history[at].end)
 	if err != nil {
 		return 0, 0, err
+	}
+	if timeline != c.timeline { // a running server may have passed the end, and restored those segments, since c was read
+		if now, err := d.readControl(ctx); err != nil {
+			return 0, 0, err
+		} else if now.timeline == c.timeline && now.passed(history[at].end) {
+			c, timeline = &now, now.timeline
+		}
 	}
 	if at = find(timeline); at < 0 {
 		return native.Unrelated, 0, nil

@@ -2,6 +2,7 @@ package lab
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -144,6 +145,9 @@ restore_command = 'cp `+b.shared+`/wal/%f %p'" >>`+dbData+"/postgresql.conf")
 	b.powerOn("a")
 	b.awaitAlarm("divergent", dbData+".hanode/divergent/wal-1-")
 	b.requireRowsOnA()
+	if saved := b.on("a", "ls "+dbData+".hanode/divergent"); strings.Contains(saved, "data-") {
+		t.Errorf("a was saved whole instead of being rewound: %s", saved)
+	}
 }
 
 // The server crashes, and is restarted without hanode, after the promotion has removed standby.signal.
