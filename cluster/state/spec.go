@@ -87,6 +87,9 @@ func (s *State) specApply(index uint64, c *Command) Outcome {
 	return Outcome{Version: s.Spec.N}
 }
 
+// MayHaveForgottenServices reports whether the list of deleted services is full, so that older ones may be missing from it.
+func (s *State) MayHaveForgottenServices() bool { return len(s.Gone) >= maxGone }
+
 // bury keeps the lock of a deleted service: its last holder may not have heard of that yet.
 func (s *State) bury(v Service) {
 	if v.Lock.Epoch == 0 && v.Lock.Ticket.Rev == 0 {

@@ -2,6 +2,7 @@ package members
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -40,6 +41,18 @@ func TestRemovingAMember(t *testing.T) {
 	when("discard", func(r *rig) { r.behind, r.order.Discard = "a", []string{"db"} }, "by alice; discarded:", "MemberRemove:")
 	when("newest replica of a deleted service", func(r *rig) { r.SetInSync("db", "b"); r.ApplySpec("cluster {}"); dryRun(r) },
 		"Unknown:true", "may have the only current files of the removed service db", "!Verdict:nothing")
+	when("after many deleted services", func(r *rig) {
+		for i := range 64 {
+			name := fmt.Sprint("s", i)
+			r.ApplySpec(`service "` + name + `" {
+  nodes = ["a"]
+  vip "192.0.2.9/24" {}
+}`)
+			r.Grant(name, "a")
+		}
+		r.ApplySpec("cluster {}")
+		dryRun(r)
+	}, "Unknown:true", "removed long ago")
 	when("only in-sync replica", func(r *rig) { stopDB(r); r.SetInSync("db", "b") },
 		"b is the only in-sync replica of db", "hanode force db --to a")
 }

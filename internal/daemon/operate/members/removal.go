@@ -62,6 +62,8 @@ func (b *Handlers) assessRemoval(ctx context.Context, what, name string) removal
 	}
 	if name == b.Self {
 		b.assessUnreleased(&r)
+	} else if m := st.MemberByName(name); m != nil && m.Role == cluster.RoleNode && st.MayHaveForgottenServices() {
+		r.unknown = append(r.unknown, "the cluster no longer knows whether "+name+" has the only current files of a service that was removed long ago")
 	}
 	return r
 }
