@@ -22,6 +22,7 @@ var foreignText = map[string]string{
 	"failover/agent/cause.go":                   "alerts of crypto/tls, and a PostgreSQL error without a code of its own",
 	"failover/agent/redis.go":                   "replies and configuration files of Redis",
 	"failover/power/agent.go":                   "output of fence agents",
+	"failover/service/health.go":                "the last output of a program that has failed",
 	"failover/supervise/furnish.go":             "environment files",
 	"internal/admin/import/":                    "keepalived configuration and scripts",
 	"internal/admin/ssh/":                       "output of ssh and of the remote shell",
