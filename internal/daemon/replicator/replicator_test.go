@@ -20,6 +20,18 @@ func TestARestartedStandbyJoinsOnlyAfterItWasDropped(t *testing.T) {
 	}
 }
 
+func TestAStandbyThatMakesNoProgressRaisesAnAlarm(t *testing.T) {
+	withRig(t, cluster.ReplicationSync, func(r *rig) {
+		r.do(func() { r.b.stuck = true; r.b.restart() })
+		r.await("b raises the alarm", func() bool { return r.b.alarms[alarm.ReplicationFailed.Code] })
+		if why := r.b.Status().Replicas[0].Why; !strings.Contains(why, "neither streams nor replays") {
+			r.Errorf("the reason is %q", why)
+		}
+		r.do(func() { r.b.stuck, r.b.state = false, "streaming" })
+		r.await("the alarm has ended", func() bool { return !r.b.alarms[alarm.ReplicationFailed.Code] })
+	})
+}
+
 func TestARestartedStandbyIsNotPromoted(t *testing.T) {
 	withRig(t, cluster.ReplicationSync, func(r *rig) {
 		r.do(func() { r.noLog = true; r.b.restart() })

@@ -46,7 +46,7 @@ type node struct {
 	position          int
 	waits             bool
 	diverged, refuses bool
-	noClone           bool
+	noClone, stuck    bool
 	unreleased        error
 	stalled, hung     bool // its disk; hung is what the core was told
 	pending           string
@@ -251,6 +251,8 @@ func (n *node) runScript(_ context.Context, action string, argv, _ []string) ([]
 		n.state, n.promotions, n.promotedUnguarded = "primary", n.promotions+1, n.promotedUnguarded || r.inSync() && !n.waits && !n.spec.Replication.Async()
 	case action == "follow" && n.diverged:
 		n.state = "broken"
+	case action == "follow" && n.stuck:
+		n.state = "connecting"
 	case action == "follow":
 		if n.state = "streaming"; r.inSync() {
 			r.Error("a standby was attached while it was in sync")
