@@ -111,7 +111,7 @@ func memberRemoveCmd(e *env) *cobra.Command {
 	o := &memberOrder{verb: "remove", what: "remove", timeout: 10 * time.Minute, which: api.OpMemberRemove}
 	cmd := o.cmd(e, "Remove a member permanently", `Removes a member permanently and revokes its certificate. The command is refused (exit status 3)
 while the member is active for a service. It is also refused if the member may have data that no
-other replica has, unless --discard names the service. Another member's volumes of removed services
+other replica has, unless --discard names the service. The volumes of removed services
 cause only a warning.`)
 	o.registerRemoval(cmd)
 	cmd.Flags().StringSliceVar((*[]string)(&o.req.VerifiedOff), "i-have-verified-off", nil, "the member's name, if it is powered off; required if a service is pinned to it")

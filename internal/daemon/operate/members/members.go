@@ -89,6 +89,7 @@ func (b *Handlers) MemberRemove(ctx context.Context, r api.MemberRequest, _ api.
 		return nil, err
 	}
 	removal := b.assessRemoval(ctx, "removal", r.Name)
+	b.warnOfRemovedServices(&removal, r.Name)
 	if err := removal.Check(r.Order); err != nil {
 		return nil, err
 	}
@@ -117,6 +118,7 @@ func (b *Handlers) MemberReplace(ctx context.Context, r api.MemberRequest, _ api
 		return nil, err
 	}
 	removal := b.assessRemoval(ctx, "replacement", r.Name)
+	b.warnOfRemovedServices(&removal, r.Name)
 	if err := removal.Check(r.Order); err != nil {
 		return nil, err
 	}
@@ -160,6 +162,7 @@ func (b *Handlers) Leave(ctx context.Context, r api.LeaveRequest, p api.Progress
 	}
 	// MemberRemove checks again after the drain. This check keeps a refused command from moving or stopping anything.
 	removal := b.assessRemoval(ctx, "removal", name)
+	b.assessUnreleased(&removal)
 	if err := removal.Check(r.Order); err != nil {
 		return nil, err
 	}

@@ -52,20 +52,21 @@ func (b *Handlers) assessRemoval(ctx context.Context, what, name string) removal
 			Sentence: fmt.Sprintf("the excluded nodes would start %s without the writes that %s has accepted since their exclusion", service, name)})
 		r.Remedies = append(r.Remedies, fmt.Sprintf("let an excluded node of %s reach %s again", service, name))
 	}
-	// Only the member itself knows whether it has released its volumes, or has ever had any.
+	return r
+}
+
+// warnOfRemovedServices adds what the log knows. Only the member itself knows whether it has released its volumes, or has ever had any.
+func (b *Handlers) warnOfRemovedServices(r *removal, name string) {
 	st := b.Cluster.Snapshot().State()
 	for i := range st.Gone {
-		if service := st.Gone[i].Name; name != b.Self && slices.Equal(inventory.LastInSync(st, service), []string{name}) {
+		if service := st.Gone[i].Name; slices.Equal(inventory.LastInSync(st, service), []string{name}) {
 			r.unknown = append(r.unknown, "no other member is known to have all writes of the removed service "+service)
 			r.warnings = append(r.warnings, fmt.Sprintf("%s may have the only current files of the removed service %s. Only a member can run hanode volume release", name, service))
 		}
 	}
-	if name == b.Self {
-		b.assessUnreleased(&r)
-	} else if m := st.MemberByName(name); m != nil && m.Role == cluster.RoleNode && st.MayHaveForgottenServices() {
+	if m := st.MemberByName(name); m != nil && m.Role == cluster.RoleNode && st.MayHaveForgottenServices() {
 		r.unknown = append(r.unknown, "the cluster no longer knows whether "+name+" has the only current files of a service that was removed long ago")
 	}
-	return r
 }
 
 // assessUnreleased adds this node's volumes of deleted services. They can be released only while it is a member.
