@@ -44,12 +44,17 @@ func (d *Driver) connectTo(ctx context.Context, hosts []string) (*pgconn.PgConn,
 	if _, err := d.writeFile(d.passFile(), "*:*:*:"+Role+":"+strings.NewReplacer(`\`, `\\`, ":", `\:`).Replace(password)+"\n"); err != nil {
 		return nil, err
 	}
-	cfg, err := pgconn.ParseConfig(fmt.Sprintf("host=%s port=%d user=%s dbname=postgres application_name=hanode connect_timeout=2 search_path=pg_catalog",
+	cfg, err := pgconn.ParseConfig(fmt.Sprintf("host=%s port=%d user=%s dbname=postgres connect_timeout=2",
 		quoteOption(strings.Join(hosts, ",")), d.Spec().Replication.Port, Role))
 	if err != nil {
 		return nil, err
 	}
 	cfg.Password = password
+	for name, value := range sessionSettings {
+		if !strings.HasPrefix(name, "log_") { // only a superuser may set those
+			cfg.RuntimeParams[name] = value
+		}
+	}
 	c, err := pgconn.ConnectConfig(ctx, cfg)
 	switch reply, ok := serverError(err); {
 	case ok && reply.Code == cannotConnectNow:
