@@ -66,29 +66,41 @@ func (d *Driver) readFile(path string) (content []byte, err error) {
 	return content, err
 }
 
-// writeFile durably replaces a file, unless it already has that content. It reports whether it has changed the file.
-func (d *Driver) writeFile(path, content string) (changed bool, err error) {
-	err = d.asUser(func() error {
+// writeFile durably replaces a file, unless it already has that content.
+func (d *Driver) writeFile(path, content string) error {
+	return d.asUser(func() error {
 		if old, err := smallfile.ReadRegular(path, 4<<20); err == nil && string(old) == content {
 			return nil
 		}
-		changed = true
 		return smallfile.Replace(path, []byte(content), 0o600)
 	})
-	return changed, err
 }
 
 // setting is a name and a value in postgresql.auto.conf.
 type setting [2]string
 
 // configure changes settings in postgresql.auto.conf, and keeps the other lines.
-func (d *Driver) configure(settings ...setting) (changed bool, err error) {
+func (d *Driver) configure(settings ...setting) error {
+	return d.editSettings(func(file string) string { return withSettings(file, settings) })
+}
+
+func (d *Driver) editSettings(edit func(file string) string) error {
 	path := filepath.Join(d.dataDir(), "postgresql.auto.conf")
 	old, err := d.readFile(path)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return false, err
+		return err
 	}
-	return d.writeFile(path, withSettings(string(old), settings))
+	if content := edit(string(old)); content != string(old) { // otherwise a concurrent ALTER SYSTEM could be undone
+		d.reload = true
+		return d.writeFile(path, content)
+	}
+	return nil
+}
+
+// sets reports whether a line of a configuration file sets a parameter.
+func sets(line, name string) bool {
+	words := strings.Fields(strings.NewReplacer("=", " ", "'", " ").Replace(line))
+	return len(words) > 0 && strings.EqualFold(name, words[0])
 }
 
 func withSettings(file string, settings []setting) string {
@@ -101,8 +113,7 @@ func withSettings(file string, settings []setting) string {
 		written[i] = true
 	}
 	for line := range strings.Lines(file) {
-		words := strings.Fields(strings.NewReplacer("=", " ", "'", " ").Replace(line))
-		if i := slices.IndexFunc(settings, func(s setting) bool { return len(words) > 0 && strings.EqualFold(s[0], words[0]) }); i >= 0 {
+		if i := slices.IndexFunc(settings, func(s setting) bool { return sets(line, s[0]) }); i >= 0 {
 			write(i)
 		} else {
 			out.WriteString(strings.TrimSuffix(line, "\n") + "\n")

@@ -26,6 +26,23 @@ func TestSettingsReplaceEveryEarlierValue(t *testing.T) {
 	}
 }
 
+func TestDisablingTheArchiveKeepsTheUsersCommand(t *testing.T) {
+	const user = "restore_command = 'cp /wal/%f %p'\n"
+	for file, want := range map[string]string{
+		"":                                   noArchive,
+		strings.TrimSpace(user):              user + noArchive,
+		noArchive + "fsync = on\n":           noArchive + "fsync = on\n",
+		noArchive + "RESTORE_COMMAND'x'\r\n": "RESTORE_COMMAND'x'\r\n" + noArchive,
+	} {
+		if got := withArchive(file, false); got != want {
+			t.Errorf("%q: got %q, want %q", file, got, want)
+		}
+	}
+	if got := withArchive(user+noArchive, true); got != user {
+		t.Errorf("allowed again: got %q", got)
+	}
+}
+
 func TestAPasswordFileAsPeopleSaveIt(t *testing.T) {
 	d := driverIn(t.TempDir(), "")
 	for content, want := range map[string]string{"secret": "secret", "\ufeffsecret \r\nmore\n": "secret", "\nsecret": "", "s\x00e\x00c\x00": "", "sécret": ""} {
@@ -43,10 +60,10 @@ func TestFilesAreWrittenWithThePermissionsOfTheDatabase(t *testing.T) {
 		t.Skip("needs root")
 	}
 	dir := t.TempDir()
-	if _, err := driverIn(dir, "nobody").configure(setting{"fsync", "on"}); !os.IsPermission(err) && (err == nil || !strings.Contains(err.Error(), "permission denied")) {
+	if err := driverIn(dir, "nobody").configure(setting{"fsync", "on"}); !os.IsPermission(err) && (err == nil || !strings.Contains(err.Error(), "permission denied")) {
 		t.Errorf("writing to a directory of root: %v", err)
 	}
-	if _, err := driverIn(dir, "root").configure(setting{"fsync", "on"}); err != nil {
+	if err := driverIn(dir, "root").configure(setting{"fsync", "on"}); err != nil {
 		t.Error(err)
 	}
 }

@@ -132,7 +132,7 @@ select pg_create_physical_replication_slot(s, true) from unnest(%[1]s) s where s
 
 // Serve provides what standbys need from a primary: their slots, their role, and the number of the tenure.
 func (d *Driver) Serve(ctx context.Context, tenure cluster.Epoch, standbys cluster.MemberSet) error {
-	if err := d.removeGuard(); err != nil {
+	if err := d.endRestore(true); err != nil {
 		return err
 	}
 	if err := d.keepSlots(ctx, standbys); err != nil {

@@ -11,8 +11,6 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"github.com/hanode/hanode/internal/base/lazyregexp"
 	"github.com/hanode/hanode/replication/native"
 )
@@ -26,30 +24,45 @@ const (
 
 // recordsDiffer reports whether the replica has WAL that the primary does not have, although their timelines agree (N5). That happens if either
 // has run as a primary without a promotion. A record is not compared if the primary no longer has its segment.
-func (d *Driver) recordsDiffer(ctx context.Context, primary *pgconn.PgConn, c *control, history []span) (bool, error) {
-	theirs := func(at native.Position) (header []byte, err error) {
-		header = c.header(at, func(number, offset, n uint64) []byte {
-			rows, failed := queryOn(ctx, primary, fmt.Sprintf("select encode(pg_read_binary_file('pg_wal/%s', %d, %d, true), 'hex')",
-				c.segmentName(c.completeOn(history, number), number), offset, n))
-			if failed != nil {
-				err = fmt.Errorf("cannot read the primary's WAL: %w", failed)
-				return nil
-			}
-			part, _ := hex.DecodeString(rows[0][0])
-			return part
-		})
-		return header, err
-	}
+func (d *Driver) recordsDiffer(ctx context.Context, c *control, primary source) (bool, error) {
 	// The replica's own WAL is no evidence of its checkpoint, because streaming may have overwritten it.
-	if header, err := theirs(c.checkpoint); err != nil || header != nil && !isCheckpoint(header) {
+	if header, err := primary.header(ctx, c, c.checkpoint); err != nil || header != nil && !isCheckpoint(header) {
 		return err == nil, err
 	}
-	at, own, err := d.lastRecord(ctx, c)
+	timeline, at, err := d.lastRecord(ctx, c)
+	if at == 0 {
+		return false, err
+	}
+	return d.recordDiffers(ctx, c, primary, timeline, at)
+}
+
+// recordDiffers compares one record of the replica with the primary's. If the primary has no such segment, it has either removed it, or has
+// not written that far.
+func (d *Driver) recordDiffers(ctx context.Context, c *control, primary source, timeline uint32, at native.Position) (bool, error) {
+	own, err := d.ownHeader(c, timeline, at)
 	if own == nil {
 		return false, err
 	}
-	header, err := theirs(at)
-	return header != nil && !bytes.Equal(own, header), err
+	theirs, err := primary.header(ctx, c, at)
+	if theirs == nil {
+		return err == nil && uint64(at)+recordHeader > uint64(primary.history[len(primary.history)-1].end), err
+	}
+	return !bytes.Equal(own, theirs), nil
+}
+
+// header returns the header of the primary's record at a position, or nil.
+func (s source) header(ctx context.Context, c *control, at native.Position) (header []byte, err error) {
+	header = c.header(at, func(number, offset, n uint64) []byte {
+		rows, failed := queryOn(ctx, s.conn, fmt.Sprintf("select encode(pg_read_binary_file('pg_wal/%s', %d, %d, true), 'hex')",
+			c.segmentName(c.completeOn(s.history, number), number), offset, n))
+		if failed != nil {
+			err = fmt.Errorf("cannot read the primary's WAL: %w", failed)
+			return nil
+		}
+		part, _ := hex.DecodeString(rows[0][0])
+		return part
+	})
+	return header, err
 }
 
 // isCheckpoint tests xl_info for XLOG_CHECKPOINT_SHUTDOWN or XLOG_CHECKPOINT_ONLINE, and xl_rmid for RM_XLOG_ID.
@@ -88,16 +101,16 @@ func (c *control) header(p native.Position, read func(number, offset, n uint64) 
 	return header
 }
 
-var dumpedRecord = lazyregexp.New(`(?m)^rmgr: [^\n]*?, lsn: ([0-9A-F]+/[0-9A-F]+), prev `)
+var dumpedRecord = lazyregexp.New(`(?m)^rmgr: [^\n]*?, lsn: ([0-9A-F]+/[0-9A-F]+), prev ([0-9A-F]+/[0-9A-F]+)`)
 
 // maxPagesBack limits the search for the last record, which may be followed by a long incomplete one.
 const maxPagesBack = 4096
 
-// lastRecord returns the position and the header of the replica's last complete record. The header is nil if none is found.
-func (d *Driver) lastRecord(ctx context.Context, c *control) (at native.Position, header []byte, err error) {
+// lastRecord returns where the replica's last complete record is. The position is 0 if none is found.
+func (d *Driver) lastRecord(ctx context.Context, c *control) (timeline uint32, at native.Position, err error) {
 	all, err := d.segments(c)
 	if len(all) == 0 {
-		return 0, nil, err
+		return 0, 0, err
 	}
 	last := all[len(all)-1]
 	page := last.number * c.segmentSize
@@ -105,7 +118,7 @@ func (d *Driver) lastRecord(ctx context.Context, c *control) (at native.Position
 		page += c.pageSize * uint64(sort.Search(int(c.segmentSize/c.pageSize)-1, func(i int) bool { return !d.hasPage(c, last, page+uint64(i+1)*c.pageSize) }))
 		return nil
 	}); err != nil {
-		return 0, nil, err
+		return 0, 0, err
 	}
 	for back := uint64(0); at == 0 && back <= maxPagesBack && back*c.pageSize < page; back = max(2*back, 1) {
 		from := native.Position(page - back*c.pageSize)
@@ -115,20 +128,22 @@ func (d *Driver) lastRecord(ctx context.Context, c *control) (at native.Position
 		}
 		out, status, err := d.dumpWAL(ctx, tail, from)
 		if err != nil {
-			return 0, nil, err
+			return 0, 0, err
 		} else if status < 0 {
-			return 0, nil, errors.New("pg_waldump was killed")
+			return 0, 0, errors.New("pg_waldump was killed")
 		}
 		if records := dumpedRecord.FindAllStringSubmatch(out, -1); len(records) > 0 {
 			at = parseLSN(records[len(records)-1][1])
 		}
 	}
-	if at == 0 {
-		return 0, nil, nil
-	}
+	return last.timeline, at, nil
+}
+
+// ownHeader returns the header of the replica's record at a position, or nil.
+func (d *Driver) ownHeader(c *control, timeline uint32, at native.Position) (header []byte, err error) {
 	err = d.asUser(func() error {
 		header = c.header(at, func(number, offset, n uint64) []byte {
-			f, err := os.Open(filepath.Join(d.dataDir(), "pg_wal", c.segmentName(last.timeline, number)))
+			f, err := os.Open(filepath.Join(d.dataDir(), "pg_wal", c.segmentName(timeline, number)))
 			if err != nil {
 				return nil // a running standby has just recycled it
 			}
@@ -139,5 +154,5 @@ func (d *Driver) lastRecord(ctx context.Context, c *control) (at native.Position
 		})
 		return nil
 	})
-	return at, header, err
+	return header, err
 }

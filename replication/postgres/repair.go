@@ -116,8 +116,7 @@ func (d *Driver) Rewind(ctx context.Context, hosts []string) error {
 }
 
 func (d *Driver) markStandby(dir string) error {
-	_, err := d.writeFile(filepath.Join(dir, "standby.signal"), "")
-	return err
+	return d.writeFile(filepath.Join(dir, "standby.signal"), "")
 }
 
 const (

@@ -17,7 +17,7 @@ import (
 	"github.com/hanode/hanode/replication/native"
 )
 
-// gapConfirmed is how long a standby may try other sources of WAL, such as an archive, before it is cloned again.
+// gapConfirmed is how long a standby must stay short of the primary's first segment before it is cloned again.
 const gapConfirmed = 5 * time.Second
 
 // connInfo is the libpq connection string for a primary with these addresses. It contains no password. Without tcp_user_timeout, a
@@ -41,7 +41,7 @@ func (d *Driver) connectTo(ctx context.Context, hosts []string) (*pgconn.PgConn,
 	if err := d.makeWorkDir(); err != nil {
 		return nil, err
 	}
-	if _, err := d.writeFile(d.passFile(), "*:*:*:"+Role+":"+strings.NewReplacer(`\`, `\\`, ":", `\:`).Replace(password)+"\n"); err != nil {
+	if err := d.writeFile(d.passFile(), "*:*:*:"+Role+":"+strings.NewReplacer(`\`, `\\`, ":", `\:`).Replace(password)+"\n"); err != nil {
 		return nil, err
 	}
 	cfg, err := pgconn.ParseConfig(fmt.Sprintf("host=%s port=%d user=%s dbname=postgres connect_timeout=2",
@@ -107,14 +107,15 @@ func (d *Driver) Compare(ctx context.Context, hosts []string, local bool) (out n
 	file, _ := hex.DecodeString(row[4])
 	oldest, _ := c.parseSegment(row[5])
 	history := append(parseHistory(string(file)), span{uint32(timeline), parseLSN(row[2])})
-	out.Relation, out.Fork, err = d.relate(ctx, &c, history, oldest.number)
-	if err == nil && (out.Relation == native.Behind || out.Relation == native.Gap) {
-		var differs bool
-		if differs, err = d.recordsDiffer(ctx, conn, &c, history); differs {
-			out.Relation = native.Unrelated
-		}
-	}
+	out.Relation, out.Fork, err = d.relate(ctx, &c, source{conn, history, oldest.number})
 	return out, err
+}
+
+// source is the primary with which a replica is compared.
+type source struct {
+	conn    *pgconn.PgConn
+	history []span // the last one is its current timeline
+	oldest  uint64 // its first segment
 }
 
 // span is a timeline and the position at which it ends.
@@ -138,7 +139,7 @@ func parseHistory(file string) (spans []span) {
 func (c *control) passed(p native.Position) bool { return c.reached > p || c.checkpoint == p }
 
 // ownWAL returns the replica's latest timeline, and all its segments. A replica that has passed the end of the timeline in its control
-// file is still on that one, even if it has restored segments of a later timeline from an archive.
+// file is still on that one, even if it has segments of a later timeline.
 func (d *Driver) ownWAL(c *control, end native.Position) (timeline uint32, all []segment, err error) {
 	if all, err = d.segments(c); len(all) == 0 || c.passed(end) {
 		return c.timeline, all, err
@@ -161,8 +162,9 @@ func (d *Driver) dumpWAL(ctx context.Context, tail []segment, from native.Positi
 	return d.tryTool(ctx, "pg_waldump", append(options, "-p", filepath.Join(d.dataDir(), "pg_wal"), "-s", d.Format(from), tail[0].name, tail[len(tail)-1].name)...)
 }
 
-// relate compares the data directory with the primary's history, whose last span is its current timeline. oldest is its first segment.
-func (d *Driver) relate(ctx context.Context, c *control, history []span, oldest uint64) (native.Relation, native.Position, error) {
+// relate compares the data directory with the primary's history.
+func (d *Driver) relate(ctx context.Context, c *control, primary source) (native.Relation, native.Position, error) {
+	history := primary.history
 	find := func(timeline uint32) int {
 		return slices.IndexFunc(history, func(s span) bool { return s.timeline == timeline })
 	}
@@ -173,13 +175,6 @@ func (d *Driver) relate(ctx context.Context, c *control, history []span, oldest 
 	timeline, all, err := d.ownWAL(c, history[at].end)
 	if err != nil {
 		return 0, 0, err
-	}
-	if timeline != c.timeline { // a running server may have passed the end, and restored those segments, since c was read
-		if now, err := d.readControl(ctx); err != nil {
-			return 0, 0, err
-		} else if now.timeline == c.timeline && now.passed(history[at].end) {
-			c, timeline = &now, now.timeline
-		}
 	}
 	if at = find(timeline); at < 0 {
 		return native.Unrelated, 0, nil
@@ -195,15 +190,22 @@ func (d *Driver) relate(ctx context.Context, c *control, history []span, oldest 
 			return 0, 0, err
 		case status < 0:
 			return 0, 0, errors.New("pg_waldump was killed")
-		case strings.Contains(out, "rmgr:"):
+		}
+		if first := dumpedRecord.FindStringSubmatch(out); first != nil { // a rewind assumes that the records before it are the same
+			if differs, err := d.recordDiffers(ctx, c, primary, timeline, parseLSN(first[2])); differs || err != nil {
+				return native.Unrelated, 0, err
+			}
 			return native.Diverged, fork, nil
 		}
 	}
 	if c.passed(fork) { // it no longer has the WAL from there
 		return native.Unrelated, 0, nil
 	}
+	if differs, err := d.recordsDiffer(ctx, c, primary); differs || err != nil {
+		return native.Unrelated, 0, err
+	}
 	end := c.replayable(all, history)
-	if end >= oldest || end != d.gapEnd || d.gapSince.IsZero() {
+	if end >= primary.oldest || end != d.gapEnd || d.gapSince.IsZero() {
 		d.gapEnd, d.gapSince = end, time.Now()
 	}
 	if time.Since(d.gapSince) >= gapConfirmed {
@@ -220,9 +222,7 @@ func (c *control) replayable(all []segment, history []span) uint64 {
 		latest[s.number] = max(latest[s.number], s.timeline)
 	}
 	for end := uint64(c.checkpoint) / c.segmentSize; ; end++ {
-		// A segment in which a timeline begins is complete only on that timeline.
-		at := slices.IndexFunc(history, func(s span) bool { return uint64(s.end)/c.segmentSize > end })
-		if at < 0 || latest[end] < history[at].timeline || latest[end+1] == 0 {
+		if current := uint64(history[len(history)-1].end) / c.segmentSize; end >= current || latest[end] < c.completeOn(history, end) || latest[end+1] == 0 {
 			return end
 		}
 	}
@@ -230,17 +230,19 @@ func (c *control) replayable(all []segment, history []span) uint64 {
 
 // Follow makes the standby stream from a primary. Compare has stored the password.
 func (d *Driver) Follow(ctx context.Context, hosts []string, tenure cluster.Epoch) error {
+	if err := d.endRestore(false); err != nil {
+		return err
+	}
 	info := d.connInfo(hosts, standbyName(d.Self, tenure), "-c wal_sender_timeout=10s")
 	return d.reconfigure(ctx, setting{"primary_conninfo", info}, setting{"primary_slot_name", slotName(d.Self)})
 }
 
 // reconfigure changes settings without a connection to the server.
 func (d *Driver) reconfigure(ctx context.Context, settings ...setting) error {
-	changed, err := d.configure(settings...)
-	if err != nil {
+	if err := d.configure(settings...); err != nil {
 		return err
 	}
-	if d.reload = d.reload || changed; d.reload && d.postmaster() != "" {
+	if d.reload && d.postmaster() != "" {
 		if _, err := d.tool(ctx, "pg_ctl", "reload", "-D", d.dataDir()); err != nil {
 			return err
 		}

@@ -183,14 +183,14 @@ func (d *Driver) Prepare(primary bool, w native.Waits) error {
 	d.waits, d.order, d.password = w, w.Members.List(), ""
 	d.accepted = []string{standbyNames(w, d.order)}
 	if !primary { // first, so that a former primary never starts without its waits
-		if _, err := d.writeFile(filepath.Join(d.dataDir(), "standby.signal"), ""); err != nil {
+		if err := d.markStandby(d.dataDir()); err != nil {
 			return err
 		}
 	}
-	if err := errors.Join(d.removeStaleLock(), d.removeGuard()); err != nil {
+	if err := errors.Join(d.removeStaleLock(), d.prepareRecovery(primary)); err != nil {
 		return err
 	}
-	_, err := d.configure(
+	err := d.configure(
 		setting{"synchronous_standby_names", d.accepted[0]}, setting{"hanode.tenure", "0"},
 		setting{"primary_conninfo", ""}, setting{"primary_slot_name", ""}, setting{"recovery_target_timeline", "latest"},
 		// A standby with a recovery target acknowledges WAL that its promotion would discard.
@@ -199,6 +199,7 @@ func (d *Driver) Prepare(primary bool, w native.Waits) error {
 		setting{"hot_standby", "on"}, setting{"fsync", "on"}, setting{"full_page_writes", "on"}, setting{"wal_log_hints", "on"},
 		setting{"max_slot_wal_keep_size", fmt.Sprintf("%dMB", d.Spec().Replication.MaxRetainedWAL>>20)},
 		setting{"wal_retrieve_retry_interval", "500ms"}, setting{"wal_receiver_status_interval", "1s"}, setting{"wal_receiver_timeout", "10s"})
+	d.reload = false // the server reads them when it starts
 	return err
 }
 

@@ -54,14 +54,18 @@ func TestReplicationComparesAStandbyAcrossAPromotion(t *testing.T) {
 	b.awaitAlarm("divergent", dbData+".hanode/divergent/data-")
 }
 
+func (b *dbBed) receiptFile(node string) string {
+	return b.dataDir(b.host(node)) + "/databases/db.json"
+}
+
 // dieWithUnsentWAL cuts the power of both nodes while a has deleted every row in WAL that b has not received. That commit is not acknowledged.
-func (b *dbBed) dieWithUnsentWAL() {
+func (b *dbBed) dieWithUnsentWAL(moreSQL ...string) {
 	b.Helper()
 	b.mustSQL(jobVIP, "insert into acks values (1), (2), (3)")
 	b.on("a", "psql -h /tmp -U postgres -c checkpoint")
 	b.mustSQL(jobVIP, "insert into acks values (4)")
 	b.signalDB("a", "STOP", "walsender")
-	b.on("a", "psql -h /tmp -U postgres -c 'set synchronous_commit = local; delete from acks'")
+	b.on("a", "psql -h /tmp -U postgres -c 'set synchronous_commit = local; delete from acks; "+strings.Join(moreSQL, "; ")+"'")
 	b.kill("a")
 	b.kill("b")
 }
@@ -126,28 +130,34 @@ func TestReplicationComparesTheLastRecordOfAFormerPrimary(t *testing.T) {
 	b.requireRowsOnA()
 }
 
-// The former primary restores a segment of the new timeline as soon as it has replayed its own WAL.
-func TestReplicationRewindsAFormerPrimaryThatReadsAnArchive(t *testing.T) {
+// A rewind would keep the former primary's changes between the real divergence and the beginning of the new timeline.
+func TestReplicationComparesTheRecordBeforeAFork(t *testing.T) {
 	longReplicationTest(t)
 	b := newDBBed(t, "", "a", "b")
-	b.on("a", "mkdir -m 777 "+b.shared+`/wal; echo "archive_mode = on
-archive_command = 'cp %p `+b.shared+`/wal/%f'
-restore_command = 'cp `+b.shared+`/wal/%f %p'" >>`+dbData+"/postgresql.conf")
+	b.on("a", "echo 'wal_keep_size = 64MB' >>"+dbData+"/postgresql.conf")
 	b.applySpec(b.serviceSpec("wan", "", ""))
 	b.awaitInSync()
-	b.dieWithUnsentWAL()
-	b.powerOn("b")
+	b.dieWithUnsentWAL("create table filler as select generate_series(1, 5000)")
+	b.powerOnAfter("b", b.byHand("create table other ()", "-c primary_conninfo="))
 	b.awaitActive("b")
-	b.until("b has archived its timeline", func() bool {
-		_, _ = b.sql(jobVIP, time.Second, "select pg_switch_wal()")
-		return b.on("b", "ls "+b.shared+"/wal | grep '^000000020' || true") != ""
-	})
 	b.powerOn("a")
-	b.awaitAlarm("divergent", dbData+".hanode/divergent/wal-1-")
+	b.awaitAlarm("divergent", dbData+".hanode/divergent/data-")
 	b.requireRowsOnA()
-	if saved := b.on("a", "ls "+dbData+".hanode/divergent"); strings.Contains(saved, "data-") {
-		t.Errorf("a was saved whole instead of being rewound: %s", saved)
-	}
+}
+
+// Repeated crashes have left b as a primary on the old timeline. The former primary's last record is in a segment that b has not reached.
+func TestReplicationSavesAReplicaThatIsAheadOnTheSameTimeline(t *testing.T) {
+	longReplicationTest(t)
+	b := newDBBed(t, "", "a", "b")
+	b.applySpec(b.serviceSpec("wan", "", ""))
+	b.awaitInSync()
+	b.dieWithUnsentWAL("create table filler as select generate_series(1, 100000)")
+	b.powerOnAfter("b", "rm -f "+dbData+"/standby.signal "+dbData+"/postmaster.pid; echo checkpoint | ("+asPostgres(b.bin+"/postgres --single -D "+dbData+" postgres")+
+		`) && sed -i 's/"standby": *true/"standby":false/' `+b.receiptFile("b"))
+	b.awaitActive("b")
+	b.powerOn("a")
+	b.awaitAlarm("divergent", dbData+".hanode/divergent/data-")
+	b.requireRowsOnA()
 }
 
 // The server crashes, and is restarted without hanode, after the promotion has removed standby.signal.

@@ -233,8 +233,6 @@ var dbReports = []dbReport{
 		replay: func(r *reportBed) {
 			r.on("b", "touch /plain/hang")
 			r.kill("a")
-			r.awaitStatus("restore_command")
-			r.on("b", "rm /plain/hang")
 			r.awaitActive("b")
 			r.powerOn("a")
 		},

@@ -33,6 +33,7 @@ var foreignText = map[string]string{
 	"internal/daemon/preflight/dependencies.go": "cgroup.events",
 	"internal/daemon/preflight/units.go":        "cgroup.events",
 	"internal/daemon/sandbox/limits.go":         "memory.events",
+	"replication/postgres/recovery.go":          "postgresql.auto.conf",
 	"replication/delta/when.go":                 "times that users type",
 	"internal/sandbox/lab/scale.go":             "cpu.stat",
 }

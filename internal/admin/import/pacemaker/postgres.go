@@ -16,9 +16,10 @@ var postgresParameters = byName(map[string]fate{
 	`node_list master_ip repuser primary_conninfo_opt restart_on_promote replication_slot_name tmpdir xlog_check_count crm_attr_timeout check_wal_receiver
 	 recovery_template`: notNeeded("hanode connects, compares and promotes the standbys itself"),
 	"psql pglibs pgdb ctl_opt monitor_user monitor_password stop_escalate stop_escalate_in_slave": notNeeded("hanode starts, checks and stops PostgreSQL itself"),
-	"logfile": {convert.Otherwise, "the server's output goes to hanode service logs"},
-	"maxlag":  {convert.Otherwise, "only a standby that is in sync is promoted"},
-	"restore_command archive_cleanup_command recovery_end_command": missing("set it in postgresql.conf on every node"),
+	"logfile":         {convert.Otherwise, "the server's output goes to hanode service logs"},
+	"maxlag":          {convert.Otherwise, "only a standby that is in sync is promoted"},
+	"restore_command": missing("standbys do not read the archive, and are cloned if they fall behind by more than max_retained_wal"),
+	"archive_cleanup_command recovery_end_command": missing("set it in postgresql.conf on every node"),
 })
 
 var postgresVersion = lazyregexp.New(`(?:postgres(?:ql)?|pgsql)[-/]?(\d{1,2})(?:\.\d+)?(?:/|$)`)
