@@ -22,6 +22,7 @@ type VerifyProblem struct {
 type VerifySkip struct {
 	Reason string
 	Checks []string
+	nodes  []string // on which they were skipped
 }
 
 // VerifyView is a report in the words that the terminal, the console and the HTML report share.
@@ -64,6 +65,14 @@ func ViewOfVerify(r *api.VerifyReport) VerifyView {
 		}
 		if !slices.Contains(v.Skips[at].Checks, clean(f.Check)) {
 			v.Skips[at].Checks = append(v.Skips[at].Checks, clean(f.Check))
+		}
+		if f.Member != "" && !slices.Contains(v.Skips[at].nodes, clean(f.Member)) {
+			v.Skips[at].nodes = append(v.Skips[at].nodes, clean(f.Member))
+		}
+	}
+	for i, s := range v.Skips {
+		if len(s.nodes) > 0 {
+			v.Skips[i].Reason = few(s.nodes, 4) + ": " + s.Reason
 		}
 	}
 	slices.SortStableFunc(v.Skips, func(a, b VerifySkip) int { return len(b.Checks) - len(a.Checks) })
