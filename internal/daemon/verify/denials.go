@@ -3,6 +3,7 @@ package verify
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -46,6 +47,22 @@ func denials(s *Subject) Result {
 	})
 }
 
+// sameLabels compares a node's volumes with the active node's. A standby with another label logs no denial before it has to take over.
+func sameLabels(s *Subject) Result {
+	if !need(s, s.Here.Enforcing) {
+		return pass
+	}
+	active := s.active().Here.Volumes
+	return each(s, s.Here.Volumes, func(v *Volume) Result {
+		at := slices.IndexFunc(active, func(there Volume) bool { return there.Name == v.Name })
+		if at < 0 {
+			return skip("the active node has not reported volume %s", v.Name)
+		}
+		here, there := need(s, v.Label), need(s, active[at].Label)
+		return failIf(there != "" && here != there, "volume %s has the SELinux label %s, but %s on the active node", v.Name, cmp.Or(here, "fusefs_t"), there)
+	})
+}
+
 func (d *Denial) text() string {
 	verb, object := "denied", d.Object
 	if d.Permissive {
@@ -77,7 +94,7 @@ func (d *Denial) remedy(s *Subject) string {
 	case d.Module == AppArmor:
 		return "allow this access in the profile " + d.Domain + reload
 	case path != "":
-		return fmt.Sprintf("give the volume a type that %s may use: on every node, run semanage fcontext -a -t %s '%s(/.*)?' and then systemctl restart hanode",
+		return fmt.Sprintf("give the volume a type that %s may use: on every node, run semanage fcontext -a -t %s '%s(/.*)?' and then systemctl restart hanode on one node at a time",
 			d.Domain, cmp.Or(map[string]string{"postgresql_t": "postgresql_db_t"}[d.Domain], "TYPE"), path)
 	case d.Access == "name_bind":
 		return "assign the port to the program with semanage port -a on every node"

@@ -179,6 +179,7 @@ type Deployment struct {
 	ExposedKeys Fact[[]string] // TSIG keys that every user can read
 	Approvers   Fact[[]string] // approvers that are not local users
 	Denials     Fact[[]Denial] // by SELinux or AppArmor, latest first
+	Enforcing   Fact[bool]     // SELinux
 	User        map[string]Fact[Exit]
 
 	Inputs map[string]string `json:"-"` // versions of the files that these facts depend on, by path

@@ -134,25 +134,6 @@ func sameHost(what string, of func(*Host) Fact[string]) func(*Subject) Result {
 	}
 }
 
-// sameConfinement also compares the labels of volumes. A standby with another label logs no denial before it has to take over.
-func sameConfinement(s *Subject) Result {
-	all := []Result{sameHost("mandatory access control", func(h *Host) Fact[string] { return h.Confinement })(s)}
-	labeled := slices.ContainsFunc(s.deployments(), func(d *Subject) bool {
-		return slices.ContainsFunc(d.Here.Volumes, func(v Volume) bool { return v.Label.Value != "" })
-	})
-	for i, v := range s.Service.Volumes {
-		if labeled {
-			all = append(all, s.same("the SELinux label of volume "+v.Name, func(d *Subject) string {
-				if i >= len(d.Here.Volumes) {
-					return need(d, Fact[string]{Why: d.Here.Why})
-				}
-				return need(d, d.Here.Volumes[i].Label)
-			}))
-		}
-	}
-	return worst(all...)
-}
-
 var parityChecks = []Check{
 	{"parity.kernel", "The nodes run the same kernel series", "install the same kernel on all nodes", Advisory, severalNodes, func(s *Subject) Result {
 		return s.same("the kernel", func(d *Subject) string {
@@ -166,8 +147,8 @@ var parityChecks = []Check{
 	{"parity.locale", "The nodes have the same default locale", "run localectl set-locale", Advisory, severalNodes, sameHost("the locale", func(h *Host) Fact[string] { return h.Locale })},
 	{"parity.trusted-certificates", "The nodes trust the same certificate authorities", "install the same certificates on all nodes, and update the trust store", Advisory, severalNodes,
 		sameHost("the trust store", func(h *Host) Fact[string] { return h.TrustStore })},
-	{"parity.confinement", "SELinux and AppArmor are in the same state, and each volume has the same label on all nodes",
-		"use the same mode and the same semanage fcontext rules on all nodes, and restart hanode where a label must change", Advisory, severalNodes, sameConfinement},
+	{"parity.confinement", "SELinux and AppArmor are in the same state", "use the same mode on all nodes", Advisory, severalNodes,
+		sameHost("mandatory access control", func(h *Host) Fact[string] { return h.Confinement })},
 	{"parity.sysctls", "Kernel settings that affect applications are equal", "put the same file into /etc/sysctl.d on all nodes", Advisory, severalNodes, func(s *Subject) Result {
 		return each(s, comparedSysctls, func(file *string) Result {
 			name := strings.ReplaceAll(strings.TrimPrefix(*file, "/proc/sys/"), "/", ".")

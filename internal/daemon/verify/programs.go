@@ -115,6 +115,8 @@ var programChecks = []Check{
 	{"program.directory-permission", "The user of each process may enter its working directory", "correct the owner or the mode", Blocking, commandNodes,
 		defect(func(p *Program) Fact[string] { return p.WorkDir }, true)},
 	{"program.denials", "SELinux and AppArmor have logged no denial for the service's programs and volumes in the last 24 hours", "correct the label or the profile on every node", Advisory, eachDeployment, denials},
+	{"program.labels", "Where SELinux is enforced, each volume has the same label as on the active node",
+		"use the same semanage fcontext rules on all nodes, and restart hanode where a label must change", Blocking, eachDeployment, sameLabels},
 	{"program.not-writable", "No program is writable by all users", "run chmod o-w on it", Advisory, commandNodes,
 		defect(func(p *Program) Fact[string] { return p.Writable }, false)},
 	{"program.environment-file", "Environment files exist", "copy the file to that node", Blocking, eachDeployment.where("with an environment file", hasEnvFile),

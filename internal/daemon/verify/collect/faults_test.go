@@ -186,7 +186,9 @@ var hostFaults = []fault{
 	planted("parity.locale", warn, sys("/etc/default/locale", `LANG="de_DE.UTF-8"`)),
 	planted("parity.trusted-certificates", warn, sys("/etc/ssl/certs/ca-certificates.crt", "OTHER ROOTS")),
 	planted("parity.confinement", warn, sys("/sys/fs/selinux/enforce", "1")),
-	planted("parity.confinement", warn, func(b *bed) { b.put(b.b, "/proc/self/mountinfo", labeled("var_t")) }, func(b *bed) {
+	planted("program.labels", refuse, func(b *bed) { b.put(b.b, "/proc/self/mountinfo", labeled("var_t")) }, func(b *bed) {
+		b.put(b.a, "/sys/fs/selinux/enforce", "1")
+		b.put(b.b, "/sys/fs/selinux/enforce", "1")
 		b.put(b.a, "/proc/self/mountinfo", labeled("postgresql_db_t"))
 		b.put(b.b, "/proc/self/mountinfo", labeled("postgresql_db_t"))
 	}),

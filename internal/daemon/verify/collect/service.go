@@ -35,6 +35,8 @@ func (c *collection) deployment(ctx context.Context, s Service) verify.Deploymen
 		}
 	}
 	d := verify.Deployment{Problems: c.validate(ctx, sv)}
+	enforce, err := c.optional("/sys/fs/selinux/enforce")
+	d.Enforcing = verify.Of(enforce == "1", err)
 	env := c.Env
 	if c.BeforeMove {
 		env.File = nil
@@ -51,9 +53,7 @@ func (c *collection) deployment(ctx context.Context, s Service) verify.Deploymen
 		if one.Unlisted.Why = one.FS.Why; one.FS.Known && !c.BeforeMove {
 			one.Unlisted = verify.Of(c.unlisted(one.FS.Value))
 		}
-		if !c.BeforeMove {
-			one.Label = verify.Of(c.labelOf(v.Path))
-		}
+		one.Label = verify.Of(c.labelOf(v.Path))
 		if v.Image() {
 			one.ImageBytes = verify.Of(image.Allocated(v.Backing + "/tree"))
 		}
