@@ -26,7 +26,7 @@ const (
 // has run as a primary without a promotion. A record is not compared if the primary no longer has its segment.
 func (d *Driver) recordsDiffer(ctx context.Context, c *control, primary source) (bool, error) {
 	// The replica's own WAL is no evidence of its checkpoint, because streaming may have overwritten it.
-	if header, err := primary.header(ctx, c, c.checkpoint); err != nil || header != nil && !isCheckpoint(header) {
+	if header, err := primary.header(ctx, c, c.checkpoint); err != nil || header != nil && !isCheckpoint(header[len(header)-recordHeader:]) {
 		return err == nil, err
 	}
 	timeline, at, err := d.lastRecord(ctx, c)
@@ -83,11 +83,13 @@ func (c *control) segmentName(timeline uint32, number uint64) string {
 	return fmt.Sprintf("%08X%08X%08X", timeline, number/perFile, number%perFile)
 }
 
-// header returns the header of the record at a position, which can continue on the next page, or nil. read returns bytes of a segment.
+// header returns the header of the record at a position, which can continue on the next page, or nil. read returns bytes of a segment. The
+// result begins with the earlier part of that page, because the header of a segment switch is the same in any history that has one there.
 func (c *control) header(p native.Position, read func(number, offset, n uint64) []byte) []byte {
 	at := uint64(p)
-	first := min(recordHeader, c.pageSize-at%c.pageSize)
-	header := read(at/c.segmentSize, at%c.segmentSize, first)
+	before := at % c.pageSize
+	first := min(recordHeader, c.pageSize-before)
+	header := read(at/c.segmentSize, at%c.segmentSize-before, before+first)
 	if next := at + first; first < recordHeader {
 		offset := next%c.segmentSize + pageHeader
 		if offset == pageHeader {
@@ -95,7 +97,7 @@ func (c *control) header(p native.Position, read func(number, offset, n uint64) 
 		}
 		header = append(header, read(next/c.segmentSize, offset, recordHeader-first)...)
 	}
-	if len(header) != recordHeader {
+	if uint64(len(header)) != before+recordHeader {
 		return nil
 	}
 	return header

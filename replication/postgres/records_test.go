@@ -10,9 +10,9 @@ import (
 func TestARecordHeaderContinuesAfterThePageHeader(t *testing.T) {
 	c := &control{segmentSize: 1 << 20, pageSize: 8192}
 	for at, want := range map[native.Position][][3]uint64{
-		1<<20 + 8192 - 24: {{1, 8192 - 24, 24}},
-		1<<20 + 8192 - 8:  {{1, 8192 - 8, 8}, {1, 8192 + 24, 16}},
-		2<<20 - 16:        {{1, 1<<20 - 16, 16}, {2, 40, 8}},
+		1<<20 + 8192 - 24: {{1, 0, 8192}},
+		1<<20 + 8192 - 8:  {{1, 0, 8192}, {1, 8192 + 24, 16}},
+		2<<20 - 16:        {{1, 1<<20 - 8192, 8192}, {2, 40, 8}},
 	} {
 		header := c.header(at, func(number, offset, n uint64) []byte {
 			if len(want) == 0 || want[0] != [3]uint64{number, offset, n} {
@@ -21,7 +21,7 @@ func TestARecordHeaderContinuesAfterThePageHeader(t *testing.T) {
 			want = want[1:]
 			return bytes.Repeat([]byte{1}, int(n))
 		})
-		if len(header) != recordHeader || c.header(at, func(_, _, _ uint64) []byte { return nil }) != nil {
+		if len(header) != int(at%8192)+recordHeader || c.header(at, func(_, _, _ uint64) []byte { return nil }) != nil {
 			t.Errorf("at %d: the header is %v", at, header)
 		}
 	}

@@ -119,15 +119,21 @@ func (b *dbBed) requireNewTimeline() {
 // The new primary has left the common history before its timeline begins, and after the former primary's last checkpoint.
 func TestReplicationComparesTheLastRecordOfAFormerPrimary(t *testing.T) {
 	longReplicationTest(t)
-	b := newDBBed(t, "", "a", "b")
-	b.applySpec(b.serviceSpec("wan", "", ""))
-	b.awaitInSync()
-	b.dieWithUnsentWAL()
-	b.powerOnAfter("b", b.byHand("create table filler as select generate_series(1, 5000)", "-c primary_conninfo="))
-	b.awaitActive("b")
-	b.powerOn("a")
-	b.awaitAlarm("divergent", dbData+".hanode/divergent/data-")
-	b.requireRowsOnA()
+	for name, end := range map[string]string{"commit": "",
+		"equal segment switches": "commit; select pg_switch_wal(), pg_logical_emit_message(false, $$$$, $$NODE$$), pg_switch_wal()"} {
+		t.Run(name, func(t *testing.T) {
+			b := newDBBed(t, "", "a", "b")
+			b.on("a", "echo 'wal_keep_size = 64MB' >>"+dbData+"/postgresql.conf")
+			b.applySpec(b.serviceSpec("wan", "", ""))
+			b.awaitInSync()
+			b.dieWithUnsentWAL(strings.ReplaceAll(end, "NODE", "a"))
+			b.powerOnAfter("b", b.byHand("create table filler as select generate_series(1, 5000); "+strings.ReplaceAll(end, "NODE", "b"), "-c primary_conninfo="))
+			b.awaitActive("b")
+			b.powerOn("a")
+			b.awaitAlarm("divergent", dbData+".hanode/divergent/data-")
+			b.requireRowsOnA()
+		})
+	}
 }
 
 // A rewind would keep the former primary's changes between the real divergence and the beginning of the new timeline.
