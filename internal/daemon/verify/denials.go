@@ -88,7 +88,7 @@ func (d *Denial) remedy(s *Subject) string {
 	}
 	switch {
 	case d.Disconnected:
-		return "add flags=(attach_disconnected) to the profile " + d.Domain + reload
+		return `add flags=(attach_disconnected) and the rule "/ rw," to the profile ` + d.Domain + reload
 	case d.Module == AppArmor && path != "":
 		return fmt.Sprintf(`add the rule "%s/{,**}" rwkl, to the profile %s%s`, path, d.Domain, reload)
 	case d.Module == AppArmor:
