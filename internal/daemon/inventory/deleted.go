@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/internal/daemon/disks"
 	"github.com/hanode/hanode/replication/loss"
 )
 
@@ -22,9 +23,17 @@ func LastInSync(st *state.State, service string) (nodes []string) {
 	return nodes
 }
 
-// Forgotten reports whether a service was deleted so long ago that the log no longer says which members were in sync.
-func Forgotten(st *state.State, service string) bool {
-	return st.ServiceByName(service) == nil && !slices.ContainsFunc(st.Gone, func(s state.Service) bool { return s.Name == service })
+// CurrentReplicas names the members that are known to have every acknowledged write of a volume that the spec no longer has. The log knows that only
+// if the volume was deleted with its service, at the site that owned it. at is the record of the node self.
+func CurrentReplicas(st *state.State, self, service string, at disks.Place) []string {
+	ownedElsewhere := slices.ContainsFunc(st.Gone, func(s state.Service) bool { return s.Name == service && s.Lock.Ticket.Elsewhere() })
+	switch {
+	case at.Latest || at.Adopted:
+		return []string{self}
+	case at.Removed || ownedElsewhere:
+		return nil
+	}
+	return LastInSync(st, service)
 }
 
 // AssessUnreleased adds a node's unreleased volumes of a deleted service to the guard, if no other member is known to have all its writes.

@@ -145,7 +145,7 @@ var mayImport = map[string][]string{
 	"internal/daemon/daemontest": {"cluster", "failover/decide", "internal/api", "internal/daemon/commit", "internal/daemon/peers",
 		"internal/daemon/snapshot"},
 	"internal/daemon/peers": {"cluster", "internal/api", "internal/daemon/snapshot"},
-	"internal/daemon/inventory": {"cluster", "failover/claim", "internal/api", "internal/daemon/commit", "internal/daemon/local", "internal/daemon/membership",
+	"internal/daemon/inventory": {"cluster", "failover/claim", "internal/api", "internal/daemon/commit", "internal/daemon/disks", "internal/daemon/local", "internal/daemon/membership",
 		"internal/daemon/peers", "internal/daemon/site", "internal/daemon/snapshot", "replication/loss"},
 	"internal/daemon/restorepoints": {"cluster", "internal/api", "internal/daemon/snapshot", "replication/delta", "replication/recorder"},
 	"internal/daemon/admit":         {"cluster", "internal/api", "internal/daemon/snapshot", "replication/loss"},

@@ -30,6 +30,11 @@ func refusesToLoseB(when func(string, func(*rig), ...string)) {
 	when("plan with a loss", func(r *rig) { r.behind = "a"; dryRun(r) }, "Discard:[db]", "will be refused", noEffect)
 }
 
+const withoutVolume = `service "db" {
+  nodes = ["a", "b"]
+  vip "192.0.2.9/24" {}
+}`
+
 func TestRemovingAMember(t *testing.T) {
 	when := daemontest.Cases(t, newRig, func(r *rig) string {
 		return r.done(r.h.MemberRemove(r.ctx, api.MemberRequest{Order: r.order, Name: "b"}, nil))
@@ -41,6 +46,7 @@ func TestRemovingAMember(t *testing.T) {
 	when("discard", func(r *rig) { r.behind, r.order.Discard = "a", []string{"db"} }, "by alice; discarded:", "MemberRemove:")
 	when("newest replica of a deleted service", func(r *rig) { r.SetInSync("db", "b"); r.ApplySpec("cluster {}"); dryRun(r) },
 		"Unknown:true", "may have the only current files of the removed service db", "!Verdict:nothing")
+	when("volume that its service no longer has", func(r *rig) { r.ApplySpec(withoutVolume); dryRun(r) }, "Unknown:true", "the former volumes of db")
 	when("after many deleted services", func(r *rig) {
 		for i := range 64 {
 			name := fmt.Sprint("s", i)
@@ -106,7 +112,12 @@ func TestLeavingTheCluster(t *testing.T) {
 			t.Error(err)
 		}
 		dryRun(r)
-	}, "Unknown:true", "has unreleased volumes of old", "!Verdict:nothing")
+	}, "Unknown:true", "only current files of old/data", "!Verdict:nothing")
+	when("volume that its service no longer has", func(r *rig) {
+		unreleased("a", "b")(r)
+		r.ApplySpec(withoutVolume)
+		dryRun(r)
+	}, "Unknown:true", "only current files of db/data", "!Verdict:nothing")
 	when("one of two replicas of a deleted service", unreleased("a", "b"), "a was removed")
 	when("verification fails", failing("Verify"), "error(failed) injected", nothingLogged)
 	when("drain times out", stillActive, "error(timeout)", "Undrain:true", "!MemberRemove:", "!End(")

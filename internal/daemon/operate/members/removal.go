@@ -58,21 +58,26 @@ func (b *Handlers) assessRemoval(ctx context.Context, what, name string) removal
 // warnOfRemovedServices adds what the log knows. Only the member itself knows whether it has released its volumes, or has ever had any.
 func (b *Handlers) warnOfRemovedServices(r *removal, name string) {
 	st := b.Cluster.Snapshot().State()
-	for i := range st.Gone {
-		if service := st.Gone[i].Name; slices.Equal(inventory.LastInSync(st, service), []string{name}) {
-			r.unknown = append(r.unknown, "no other member is known to have all writes of the removed service "+service)
-			r.warnings = append(r.warnings, fmt.Sprintf("%s may have the only current files of the removed service %s. Only a member can run hanode volume release", name, service))
+	if m := st.MemberByName(name); m == nil || m.Role != cluster.RoleNode {
+		return
+	}
+	for _, s := range slices.Concat(st.Services, st.Gone) {
+		if slices.Equal(inventory.LastInSync(st, s.Name), []string{name}) {
+			r.warnOfFiles(name, "the removed service "+s.Name)
+		} else if s.Files > 1 && !s.Lock.Data {
+			r.warnOfFiles(name, "the former volumes of "+s.Name)
 		}
 	}
-	if m := st.MemberByName(name); m != nil && m.Role == cluster.RoleNode && st.MayHaveForgottenServices() {
-		r.unknown = append(r.unknown, "the cluster no longer knows whether "+name+" has the only current files of a service that was removed long ago")
+	if st.MayHaveForgottenServices() {
+		r.warnOfFiles(name, "services that were removed long ago")
 	}
 }
 
-// assessUnreleased adds this node's volumes of deleted services. They can be released only while it is a member.
+// assessUnreleased adds this node's volumes that the spec no longer has. They can be released only while it is a member.
 func (b *Handlers) assessUnreleased(r *removal) {
 	st := b.Cluster.Snapshot().State()
 	files, _ := os.ReadDir(filepath.Join(b.StateDir, "volumes")) // the node may never have had a volume
+	var only []string
 	for _, file := range files {
 		service, isRecord := strings.CutSuffix(file.Name(), ".json")
 		if !isRecord {
@@ -80,11 +85,22 @@ func (b *Handlers) assessUnreleased(r *removal) {
 		}
 		k, _ := disks.Read(filepath.Join(b.StateDir, "volumes", file.Name()))
 		r.AssessUnreleased(st, b.Self, service, slices.Sorted(maps.Keys(k.Had)))
-		if len(k.Had) > 0 && inventory.Forgotten(st, service) {
-			r.unknown = append(r.unknown, "the cluster no longer knows which replica of the removed service "+service+" is current")
-			r.warnings = append(r.warnings, fmt.Sprintf("%s has unreleased volumes of %s, which may be their only current files. Only a member can run hanode volume release", b.Self, service))
+		for _, volume := range slices.Sorted(maps.Keys(k.Had)) {
+			sv, current := st.Compiled().Service(service), inventory.CurrentReplicas(st, b.Self, service, k.Had[volume])
+			if (sv == nil || !slices.Contains(cluster.VolumeNames(sv.Volumes), volume)) && !slices.ContainsFunc(current, func(n string) bool { return n != b.Self }) {
+				only = append(only, service+"/"+volume)
+			}
 		}
 	}
+	if len(only) > 0 {
+		r.warnOfFiles(b.Self, strings.Join(only, ", "))
+	}
+}
+
+// warnOfFiles reports volumes that are no longer in the spec, and that no other member is known to have completely.
+func (r *removal) warnOfFiles(member, volumes string) {
+	r.unknown = append(r.unknown, "no other member is known to have all writes of "+volumes)
+	r.warnings = append(r.warnings, fmt.Sprintf("%s may have the only current files of %s. Only a member can run hanode volume release", member, volumes))
 }
 
 // stranded warns when the member is the only in-sync replica of a service. The cluster never starts

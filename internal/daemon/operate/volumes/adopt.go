@@ -254,12 +254,12 @@ func (b *Handlers) releaseVolume(ctx context.Context, r api.VolumeRequest, p api
 	}
 	out := &api.VolumeAnswer{Action: r.Action, Service: r.Service, Plan: r.Plan}
 	out.Text = append(out.Text, fmt.Sprintf("the files of %s on %s become the plain directory %s; no data is copied, and other nodes keep their replicas", name, self, to))
-	if current := inventory.LastInSync(b.Cluster.Snapshot().State(), r.Service); len(current) > 0 && !slices.Contains(current, self) {
+	if current := inventory.CurrentReplicas(b.Cluster.Snapshot().State(), self, r.Service, at); len(current) == 0 {
+		out.Text = append(out.Text, "warning: it is unknown whether this replica has every acknowledged write. Use the files of the node that last ran "+r.Service+
+			" with this volume, and compare the replicas before you delete any")
+	} else if !slices.Contains(current, self) {
 		out.Text = append(out.Text, fmt.Sprintf("warning: this replica may be missing acknowledged writes, because %s was not in sync when %s was removed. Use the files on %s instead",
 			self, r.Service, strings.Join(current, " or ")))
-	} else if inventory.Forgotten(b.Cluster.Snapshot().State(), r.Service) {
-		out.Text = append(out.Text, "warning: it is unknown whether this replica has every acknowledged write, because the cluster has no record of "+r.Service+
-			". If other nodes had replicas, compare their files before you delete any")
 	}
 	if at.Removed && served != "" { // otherwise finish examines it
 		data, _ := b.DataID(at.Backing) // without it, no state is found
@@ -286,7 +286,7 @@ func (b *Handlers) releaseVolume(ctx context.Context, r api.VolumeRequest, p api
 		out.Text = append(out.Text, "the divergent writes of this replica remain in "+filepath.Join(at.Backing, "divergent"))
 	}
 	if selinux.Enabled() {
-		out.Text = append(out.Text, "the files still have the SELinux labels of the backing directory, so relabel them before a confined program uses them")
+		out.Text = append(out.Text, "the files still have the SELinux labels of the backing directory, so relabel them on "+self+" before a confined program uses them")
 		out.Next = append(out.Next, "restorecon -R "+to)
 	}
 	out.Next = append(out.Next, "ls "+to)

@@ -87,6 +87,8 @@ func TestRelease(t *testing.T) {
 	try("with SELinux", r, `Next~restorecon -R | log`, deleted("a", "b"))
 	selinux.Enabled = enabled
 	try("forgotten by the log", r, `Text~warning: it is unknown whether | file=data/f | log`)
+	try("dropped from its service", request{Order: Plan, Volume: "data"}, `Text~warning: it is unknown whether`, db(files), db(""))
+	try("deleted while another site owned it", request{Order: Plan, Volume: "data"}, `Text~warning: it is unknown whether`, db(files), onB, InSync("db", "a", "b"), Away("db"), Spec("cluster {}"))
 	try("changed from outside", r, `Text~warning: this replica*replaced with a copy | file=data/f | log`,
 		stored(journal.State{Whole: true, Stamped: []string{"data"}}))
 	try("out of sync when it was deleted", request{Order: Plan, Volume: "data"}, `Text~warning: this replica may be missing*files on b instead`, deleted("b"))
