@@ -3,6 +3,7 @@ package postgres
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -139,6 +140,22 @@ func (d *Driver) lastRecord(ctx context.Context, c *control) (timeline uint32, a
 		}
 	}
 	return last.timeline, at, nil
+}
+
+// endsInRecord reports whether the incomplete record at a fork fills the rest of the replica's segment. PostgreSQL would request the new timeline
+// only from the next segment, and would never receive the beginning of that timeline.
+func (d *Driver) endsInRecord(c *control, s segment, fork native.Position) (torn bool, err error) {
+	lastPage := (s.number+1)*c.segmentSize - c.pageSize
+	if uint64(fork) <= lastPage {
+		err = d.asUser(func() error { torn = d.hasPage(c, s, lastPage); return nil })
+		return torn, err
+	}
+	header, err := d.ownHeader(c, s.timeline, fork)
+	if header == nil {
+		return err == nil, err
+	}
+	previous := binary.NativeEndian.Uint64(header[len(header)-recordHeader+8:]) // xl_prev, unless these are the remains of a recycled segment
+	return uint64(fork)-previous < c.segmentSize, nil
 }
 
 // ownHeader returns the header of the replica's record at a position, or nil.

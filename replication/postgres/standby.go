@@ -183,6 +183,7 @@ func (d *Driver) relate(ctx context.Context, c *control, primary source) (native
 		return native.Unrelated, 0, nil
 	}
 	fork, current := history[at].end, at == len(history)-1
+	var torn bool
 	if tail := c.tail(all, timeline, fork); !current && len(tail) > 0 {
 		out, status, err := d.dumpWAL(ctx, tail, fork, "--limit=1")
 		switch {
@@ -197,6 +198,9 @@ func (d *Driver) relate(ctx context.Context, c *control, primary source) (native
 			}
 			return native.Diverged, fork, nil
 		}
+		if torn, err = d.endsInRecord(c, tail[0], fork); err != nil {
+			return 0, 0, err
+		}
 	}
 	if c.passed(fork) { // it no longer has the WAL from there
 		return native.Unrelated, 0, nil
@@ -208,7 +212,7 @@ func (d *Driver) relate(ctx context.Context, c *control, primary source) (native
 	if end >= primary.oldest || end != d.gapEnd || d.gapSince.IsZero() {
 		d.gapEnd, d.gapSince = end, time.Now()
 	}
-	if time.Since(d.gapSince) >= gapConfirmed {
+	if torn || time.Since(d.gapSince) >= gapConfirmed {
 		return native.Gap, 0, nil
 	}
 	return native.Behind, 0, nil

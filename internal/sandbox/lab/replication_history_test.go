@@ -166,6 +166,21 @@ func TestReplicationSavesAReplicaThatIsAheadOnTheSameTimeline(t *testing.T) {
 	b.requireRowsOnA()
 }
 
+// The power cut has left the former primary with the beginning of a record, up to the end of its segment.
+func TestReplicationRepairsAReplicaThatEndsInsideARecord(t *testing.T) {
+	longReplicationTest(t)
+	b := newDBBed(t, "", "a", "b")
+	b.applySpec(b.serviceSpec("wan", "", ""))
+	b.awaitInSync()
+	b.mustSQL(jobVIP, "insert into acks values (1), (2), (3), (4)")
+	b.signalDB("a", "STOP", "walsender")
+	segment := b.on("a", `psql -h /tmp -U postgres -Atc "select pg_walfile_name(pg_current_wal_insert_lsn()), pg_logical_emit_message(false, '', repeat('x', 8000000))" | cut -c1-24`)
+	b.kill("a")
+	b.awaitActive("b")
+	b.powerOnAfter("a", "cd "+dbData+"/pg_wal; ls | sed -n '/^0/p' | sed '0,/^"+segment+"$/d' | xargs rm")
+	b.requireRowsOnA()
+}
+
 // The server crashes, and is restarted without hanode, after the promotion has removed standby.signal.
 func TestReplicationRepeatsAPromotionThatCrashed(t *testing.T) {
 	longReplicationTest(t)
