@@ -190,13 +190,21 @@ func (c *converter) accountReplicas(r *resource, mayRun func(*node) bool) {
 	}
 }
 
+func modeOf(protocol *drbd.Statement) string {
+	if strings.EqualFold(protocol.Arg(1), "A") {
+		return "async"
+	}
+	return "sync"
+}
+
 // mode converts the protocol of a DRBD resource for one of its volumes.
 func (c *converter) mode(r *resource, volume string) string {
 	section := c.drbdSection(r)
-	protocol, mode := c.drbd.option(section, "protocol"), "sync"
+	protocol := c.drbd.option(section, "protocol")
+	mode := modeOf(protocol)
 	switch f := (fate{convert.Carried, `mode = "sync"`}); strings.ToUpper(protocol.Arg(1)) {
 	case "A":
-		mode, c.drbd.fates[protocol] = "async", fate{convert.Otherwise, `mode = "async", in which a failover needs hanode force. Use "sync" for automatic failover`}
+		c.drbd.fates[protocol] = fate{convert.Otherwise, `mode = "async", in which a failover needs hanode force. Use "sync" for automatic failover`}
 	case "B":
 		c.drbd.fates[protocol] = fate{convert.Otherwise, f.how + ", in which a failover loses no acknowledged write"}
 	case "C":

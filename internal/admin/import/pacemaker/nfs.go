@@ -23,15 +23,29 @@ var (
 
 var nfsParameters = byName(map[string]fate{
 	`nfs_init_script nfsv4_only nfs_no_notify nfs_notify_cmd nfs_notify_foreground nfs_smnotify_retry_time nfs_server_scope nfs_ip nfs_shared_infodir rpcpipefs_dir
-	 unlock_on_stop wait_for_leasetime_on_stop rmtab_backup fsid`: notNeeded("NFS-Ganesha keeps the state of its clients next to the exported files"),
+	 unlock_on_stop wait_for_leasetime_on_stop rmtab_backup fsid`: notNeeded("only the kernel's NFS server uses it"),
 })
 
-// exportOptions maps the options of exports(5) to those of NFS-Ganesha. An empty key has no counterpart and no effect on clients.
+// exportOptions maps the options of exports(5) to those of NFS-Ganesha. One with an empty key has no counterpart, and the second
+// string then says what changes without it, if anything.
 var exportOptions = map[string][2]string{
 	"rw": {"Access_Type", "RW"}, "ro": {"Access_Type", "RO"}, "secure": {"PrivilegedPort", "true"}, "insecure": {"PrivilegedPort", "false"},
 	"root_squash": {"Squash", "Root_Squash"}, "no_root_squash": {"Squash", "No_Root_Squash"},
-	"sync": {}, "async": {}, "wdelay": {}, "no_wdelay": {}, "subtree_check": {}, "no_subtree_check": {}, "crossmnt": {}, "nohide": {}, "hide": {}, "mountpoint": {}, "mp": {},
+	"sync": {}, "wdelay": {}, "no_wdelay": {}, "no_subtree_check": {}, "nohide": {}, "hide": {}, "mountpoint": {}, "mp": {},
 	"sec=sys": {}, "no_all_squash": {}, "all_squash": {}, "insecure_locks": {}, "no_auth_nlm": {}, "acl": {}, "no_acl": {},
+	"async":         {"", "a commit waits until the data is stored, so writes can be slower"},
+	"subtree_check": {"", "the server does not check that a file handle is below the exported directory"},
+	"crossmnt":      {"", "a file system that is mounted below the directory needs its own export"},
+}
+
+// lostOptions returns a sentence for each option of an export whose effect is lost.
+func (r *resource) lostOptions() (text string) {
+	for _, o := range mountOptions(r) {
+		if pair := exportOptions[o]; pair[0] == "" && pair[1] != "" {
+			text += ". Without " + o + ", " + pair[1]
+		}
+	}
+	return text
 }
 
 func (r *resource) isRootExport() bool {
@@ -62,7 +76,7 @@ func (c *converter) reportExportTable() {
 		case e.why != "":
 			f = missing(e.why)
 		case i >= 0:
-			f = fate{convert.Otherwise, "an export of NFS-Ganesha in service " + convert.Quote(e.users[i].name) + strings.TrimSuffix(". "+e.mountPath, ". ")}
+			f = fate{convert.Otherwise, "an export of NFS-Ganesha in service " + convert.Quote(e.users[i].name) + strings.TrimSuffix(". "+e.mountPath, ". ") + e.lostOptions()}
 		case len(e.users) > 0:
 			f = ganeshaHasARoot
 		}
@@ -141,25 +155,45 @@ func (r *resource) clients() (out []client) {
 
 // nfs converts an NFS server or an export. The last of them in a service becomes the process NFS-Ganesha, which is set up as in the example nfs.
 func (c *converter) nfs(s *service, r *resource) {
-	config := "/etc/ganesha/" + s.name + ".conf"
-	if r.kind == kindExport {
-		c.carry(r, "an export in "+config, "directory", "clientspec", "options")
-	}
-	c.tell(r.element, convert.Otherwise, "NFS-Ganesha, which a lease can fence, replaces the kernel's server. It serves NFSv4 only, and all clients must mount again once")
-	c.parameterFates(r, nfsParameters)
-	c.skipOperations(r, "hanode monitors the process ganesha and its port")
 	if !r.isLast(kindNFSServer, kindExport) {
 		return
 	}
+	config := "/etc/ganesha/" + s.name + ".conf"
+	blocks, home, why := c.exports(s, r, config)
 	listen := netip.IPv6Unspecified()
 	if addresses := s.addresses(); c.nfsCount > 1 && len(addresses) != 1 {
-		r.refuse("several NFS servers can share a node only if each has exactly one address. This applies to all exports of its service")
+		why = "several NFS servers can share a node only if each has exactly one address. This applies to all exports of its service"
 	} else if c.nfsCount > 1 {
 		listen = addresses[0]
 	}
-	blocks, home := c.exports(s, r, config)
-	if r.why != "" {
+	for _, m := range slices.Concat(ofKind(s.members, kindNFSServer), ofKind(s.members, kindExport)) {
+		if m.refuse(why); c.reportRefusal(m) {
+			continue
+		}
+		if m.kind == kindExport {
+			c.carry(m, "an export in "+config, "directory", "clientspec")
+			if lost := m.lostOptions(); lost != "" {
+				c.tell(m.params["options"], convert.Otherwise, "an export in "+config+lost)
+			} else {
+				c.carry(m, "an export in "+config, "options")
+			}
+		}
+		c.tell(m.element, convert.Otherwise, "NFS-Ganesha, which a lease can fence, replaces the kernel's server. It serves NFSv4 only, and all clients must mount again once")
+		c.parameterFates(m, nfsParameters)
+		c.skipOperations(m, "hanode monitors the process ganesha and its port")
+	}
+	if why != "" {
 		return
+	}
+	// A client that can delete the recovery records keeps the others from reclaiming their locks.
+	exposed := slices.ContainsFunc(blocks, func(line string) bool { return strings.Contains(line, ` Path = "`+home+`";`) })
+	if fs := s.filesystemOf(home); exposed && fs.isVolume() {
+		home = "/var/lib/" + s.name + "-nfs-state"
+		v := &volume{name: s.label("volume", "nfs-state"), dir: home}
+		s.write(r, v.block(modeOf(c.drbd.option(c.drbdSection(fs.replica), "protocol"))))
+		c.tell(fs.element, convert.Otherwise, "all of it is exported, so the new "+v.String()+" keeps NFS-Ganesha's recovery records where clients cannot change them")
+	} else if exposed {
+		c.tell(fs.element, convert.Otherwise, "NFS-Ganesha keeps its recovery records inside an export, in "+home+"/.ganesha, where a client with root access can change them. To prevent that, export only subdirectories")
 	}
 	core := "NFS_Core_Param { Protocols = 4; Enable_NLM = false; Enable_RQUOTA = false;"
 	if !listen.IsUnspecified() {
@@ -184,8 +218,9 @@ func (c *converter) nfs(s *service, r *resource) {
 	s.setup = append(s.setup, Step{"On every node of " + s.name + ", set up NFS-Ganesha. The kernel's NFS server must be stopped and disabled before you apply the spec.", commands})
 }
 
-// exports returns the lines of the EXPORT blocks, and the file system that contains them. It refuses last if an export cannot be converted.
-func (c *converter) exports(s *service, last *resource, config string) (lines []string, home string) {
+// exports returns the lines of the EXPORT blocks, and the file system that contains them. It leaves out the exports that it refuses.
+// If there is nothing to serve, it returns the reason.
+func (c *converter) exports(s *service, last *resource, config string) (lines []string, home, why string) {
 	all, root := slices.Concat(c.nfsRoots, ofKind(s.members, kindExport)), ""
 	clients := map[string][]client{}
 	for _, e := range c.exportTable {
@@ -212,15 +247,20 @@ func (c *converter) exports(s *service, last *resource, config string) (lines []
 			e.refuse("one NFS-Ganesha keeps its file handles valid for only one volume. Move the exported directories into one")
 		}
 		if e.why != "" {
-			last.refuse("the export " + e.id + " cannot be converted: " + e.why)
-			return nil, ""
+			if e.service == nil { // nfs reports the members
+				s.block(last.element, "the export "+e.id+" cannot be converted: "+e.why)
+			}
+			why = "none of the exports of its service was converted"
+			continue
 		}
 		if home = path.Clean(fs.params.value("directory")); clients[dir] == nil {
 			dirs = append(dirs, dir)
 		}
 		clients[dir] = append(clients[dir], blocks...)
 	}
-	if len(dirs) == 0 {
+	if len(dirs) == 0 && why != "" {
+		return nil, "", why
+	} else if len(dirs) == 0 {
 		// A file system that only holds the kernel server's state is the last choice.
 		for _, fs := range ofKind(s.members, kindFilesystem) {
 			if !fs.isBindMount() && (home == "" || contains("/var/lib", home)) {
@@ -228,8 +268,7 @@ func (c *converter) exports(s *service, last *resource, config string) (lines []
 			}
 		}
 		if !exportPath.MatchString(home) {
-			last.refuse("its service has no file system to export")
-			return nil, ""
+			return nil, "", "its service has no file system to export"
 		}
 		dirs = []string{home}
 		s.block(last.element, "the import has found no export of "+last.id+", so "+config+" would admit no client. Import again with the /etc/exports that lists them")
@@ -240,7 +279,7 @@ func (c *converter) exports(s *service, last *resource, config string) (lines []
 			pseudo = path.Join("/", strings.TrimPrefix(dir, path.Clean(root)))
 		}
 		for _, e := range all {
-			if root != "" && c.spend(1) && path.Clean(e.params.value("directory")) == dir {
+			if root != "" && e.why == "" && c.spend(1) && path.Clean(e.params.value("directory")) == dir {
 				e.mountPath = "NFS-Ganesha has one root for all clients, so every client mounts it as SERVER:" + pseudo
 				c.tell(e.element, convert.Otherwise, e.mountPath)
 			}
@@ -252,5 +291,5 @@ func (c *converter) exports(s *service, last *resource, config string) (lines []
 		}
 		lines = append(lines, "}")
 	}
-	return lines, home
+	return lines, home, ""
 }

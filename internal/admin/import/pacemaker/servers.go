@@ -167,10 +167,10 @@ func (s *service) filesystemOf(file string) (found *resource) {
 	return found
 }
 
-// isLast reports whether r is the last member of its service with one of the kinds.
+// isLast reports whether r is the last member of its service that has one of the kinds and has not been refused.
 func (r *resource) isLast(kinds ...kind) bool {
 	later := r.service.members[slices.Index(r.service.members, r)+1:]
-	return !slices.ContainsFunc(later, func(p *resource) bool { return slices.Contains(kinds, p.kind) })
+	return !slices.ContainsFunc(later, func(p *resource) bool { return p.why == "" && slices.Contains(kinds, p.kind) })
 }
 
 // carry reports the parameters that a generated server takes over.

@@ -122,10 +122,7 @@ func (c *converter) convert(s *service) {
 		default:
 			c.process(s, r)
 		}
-		if r.why != "" {
-			c.tellAll(r.element, convert.Missing, r.why)
-			s.block(r.element, "its resource "+r.id+" was not converted")
-		}
+		c.reportRefusal(r)
 		if r.instead != leftDisabled {
 			c.enabled(s, r)
 		}
@@ -152,6 +149,15 @@ func (c *converter) convert(s *service) {
 	}
 	c.priority(s)
 	c.onFailure(s)
+}
+
+// reportRefusal makes the service of a refused resource a comment, and reports whether r was refused.
+func (c *converter) reportRefusal(r *resource) bool {
+	if r.why != "" {
+		c.tellAll(r.element, convert.Missing, r.why)
+		r.service.block(r.element, "its resource "+r.id+" was not converted")
+	}
+	return r.why != ""
 }
 
 // enabled keeps the spec from starting what Pacemaker would not start.

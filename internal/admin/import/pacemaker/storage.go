@@ -223,6 +223,10 @@ type volume struct {
 
 func (v *volume) String() string { return "volume " + convert.Quote(v.name) }
 
+func (v *volume) block(mode string) string {
+	return fmt.Sprintf("%s {\npath = %s\nmode = %q\n}", v, convert.Quote(v.dir), mode)
+}
+
 // contains reports whether a path is in a directory or is that directory.
 func contains(dir, file string) bool {
 	return strings.HasPrefix(path.Clean(file)+"/", strings.TrimSuffix(path.Clean(dir), "/")+"/")
@@ -232,7 +236,7 @@ func contains(dir, file string) bool {
 func (c *converter) addVolume(s *service, r, replica *resource, name, dir string) *volume {
 	v := &volume{name: s.label("volume", name), dir: dir}
 	s.volumes = append(s.volumes, v)
-	s.write(r, fmt.Sprintf("%s {\npath = %s\nmode = %q\n}", v, convert.Quote(dir), c.mode(replica, v.String())))
+	s.write(r, v.block(c.mode(replica, v.String())))
 	return v
 }
 

@@ -1,0 +1,46 @@
+package pacemaker
+
+import "testing"
+
+func exportfs(id, dir, options string) string {
+	return ocf(id, "heartbeat:exportfs", "directory="+dir, "clientspec=*", "options="+options)
+}
+
+func TestARefusedResourceDoesNotRemoveTheServer(t *testing.T) {
+	target := ocf("t", "heartbeat:iSCSITarget", "iqn=iqn.t")
+	lun := func(id, n, device string) string {
+		return ocf(id, "heartbeat:iSCSILogicalUnit", "target_iqn=iqn.t", "lun="+n, "path="+device)
+	}
+	good, bad := exportfs("good", "/srv/data/a", "rw"), exportfs("bad", "/srv/data/b", "sec=krb5")
+	served, unserved := list(comment, `process "ganesha"`, `Path = "/srv/data/a"`, "not-carried primitive bad"), list(`Path = "/srv/data/b"`, "not-carried primitive good", "primitive bad: NFS-Ganesha")
+	requireMeanings(t, []meaning{
+		{name: "the last LUN", resources: onVolume(target, lun("good", "1", "/dev/drbd0"), lun("bad", "2", "/dev/sdc")), constraints: onDRBD,
+			want: list(comment, `process "tgtd"`, `check "iscsi"`, "good.img", "later: apt install tgt"), not: list("--lun 2")},
+		{name: "the last export", resources: onVolume(data(), good, bad), constraints: onDRBD, want: served, not: unserved},
+		{name: "the first export", resources: onVolume(data(), bad, good), constraints: onDRBD, want: served, not: unserved},
+		{name: "every export", resources: onVolume(data(), script("nfsd", "nfs-kernel-server"), bad), constraints: onDRBD,
+			want: list(comment, "not-carried primitive nfsd", "export option sec"), not: list("replaces the kernel's server", "an export in", "has found no export")},
+	})
+}
+
+func TestClientsCannotReachTheRecoveryRecords(t *testing.T) {
+	const inside, outside = `RecoveryRoot = "/srv/data/.ganesha"`, `RecoveryRoot = "/var/lib/g-nfs-state/.ganesha"`
+	bind := ocf("bind", "heartbeat:Filesystem", "device=/srv/data", "directory=/exports/x", "options=bind")
+	requireMeanings(t, []meaning{
+		{name: "the whole volume", resources: onVolume(data(), exportfs("e", "/srv/data/", "rw")), constraints: onDRBD, res: "resource r0 { device /dev/drbd0; protocol A; }",
+			want: list(outside, "path = \"/var/lib/g-nfs-state\"\n mode = \"async\"", `resource r0: volume "data"`), not: list(comment, "adopt g/nfs-state")},
+		{name: "a bind mount of it", resources: onVolume(data(), bind, exportfs("e", "/exports/x", "rw")), constraints: onDRBD, want: list(outside), not: list(comment)},
+		{name: "a subdirectory", resources: onVolume(data(), exportfs("e", "/srv/data/a", "rw")), constraints: onDRBD, want: list(inside), not: list("nfs-state", "inside an export")},
+		{name: "a shared disk", resources: allFenced + wrap("group", "g", data("device=/dev/sdb"), ocf("nfsd", "heartbeat:nfsserver"), exportfs("e", "/srv/data", "rw")),
+			want: list(inside, "inside an export"), not: list("nfs-state")},
+	})
+}
+
+func TestDroppedExportOptionsAreReported(t *testing.T) {
+	requireMeanings(t, []meaning{
+		{name: "of a resource", resources: onVolume(data(), exportfs("e", "/srv/data/a", "rw,async,subtree_check")), constraints: onDRBD,
+			want: list("otherwise options: ", "Without async", "Without subtree_check"), not: list(" carried options")},
+		{name: "of the export table", resources: onVolume(data(), script("nfsd", "nfs-kernel-server")), constraints: onDRBD, exports: "/srv/data h(async,fsid=0)", want: list("Without async", "SERVER:/")},
+		{name: "the defaults", resources: onVolume(data(), exportfs("e", "/srv/data/a", "rw,sync,no_subtree_check")), constraints: onDRBD, want: list(" carried options"), not: list("Without")},
+	})
+}
