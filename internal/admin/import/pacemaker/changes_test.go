@@ -22,7 +22,7 @@ func TestNoChangeIsSilent(t *testing.T) {
 		{name: "a server that a comment still needs", resources: onVolume(data(), export("e", "/srv/data", "rw")) + wrap("clone", "k", server) + export("other", "/home", "rw"), constraints: onDRBD,
 			want: list("replaces. This also stops what was not converted and depends on it: other.")},
 		{name: "a process before a file system", resources: onVolume(unit("x"), data()), constraints: onDRBD, want: list("mounted before all processes start")},
-		{name: "a device that DRBD does not have", resources: onVolume(data()), constraints: onDRBD, res: "resource r0 { device /dev/drbd10; }", want: list(comment, "give other devices")},
+		{name: "a device that DRBD does not have", resources: onVolume(data()), constraints: onDRBD, res: "resource r0 { device /dev/drbd10; }", want: list(comment, "define only /dev/drbd10")},
 		{name: "DRBD follows its group", resources: onVolume(data()), constraints: `<rsc_colocation rsc="ms" rsc-role="Master" with-rsc="g" score="INFINITY"/>`, not: list("is not colocated")},
 		{name: "a timer", resources: unit("x.timer"), want: list(comment, "only units of the type service")},
 		{name: "on-fail of a file system", resources: onVolume(strings.Replace(data(), "</primitive>", `<operations><op name="monitor" interval="20" on-fail="fence"/></operations></primitive>`, 1)),

@@ -81,8 +81,8 @@ func (c *converter) drbdSection(r *resource) *drbd.Statement {
 }
 
 // host finds a node by the name that DRBD uses, which may have a domain where Pacemaker's has none, or the reverse. If the names are
-// unrelated, the member's name from --nodes can be DRBD's.
-func (c *converter) host(name string) *node {
+// unrelated, the member's name from --nodes can be the one that DRBD's host would get.
+func (c *converter) host(name, member string) *node {
 	short := func(s string) string { return strings.ToLower(strings.Split(s, ".")[0]) }
 	if n := c.node(name); n != nil {
 		return n
@@ -90,7 +90,7 @@ func (c *converter) host(name string) *node {
 	if i := slices.IndexFunc(c.nodes, func(n *node) bool { return short(n.uname) == short(name) }); i >= 0 {
 		return c.nodes[i]
 	}
-	if i := slices.IndexFunc(c.nodes, func(n *node) bool { return n.name == short(name) }); i >= 0 {
+	if i := slices.IndexFunc(c.nodes, func(n *node) bool { return n.name == member }); i >= 0 {
 		return c.nodes[i]
 	}
 	return nil
@@ -141,7 +141,7 @@ func (c *converter) accountVolumes(r *resource) {
 			continue
 		}
 		c.drbd.fates[unused[number]] = missing("no converted resource uses this volume, so its data would not be replicated")
-		r.refuse("no converted resource uses its volume " + number)
+		r.refuse("no converted resource uses its volume " + number + ". Add a Filesystem resource for it to the exported CIB, or remove the volume from a copy of DRBD's file if its data is not needed, and import again")
 	}
 }
 
@@ -152,22 +152,33 @@ func (c *converter) findReplicas(s *service, r *resource) {
 		return
 	}
 	r.replicas = map[*node]bool{}
+	var all, pairs []string
+	for _, on := range hosts {
+		all = append(all, on.Words[1:]...)
+	}
+	if !c.spend(len(all) * len(all)) {
+		return
+	}
+	remedy := func(pairs ...string) string {
+		return "--nodes " + strings.Join(pairs, ",") + ", where NODE is the host's name in Pacemaker (" + c.unames() + ")"
+	}
 	for _, on := range hosts {
 		disks := slices.Concat(on.Find("disk"), on.Find("volume", "disk"))
 		if slices.ContainsFunc(disks, func(d *drbd.Statement) bool { return d.Arg(1) == "none" }) {
 			c.drbd.fates[on] = fate{convert.Otherwise, "a diskless host gets no replica, so the service cannot run there. It can be the witness"}
 			continue
 		}
-		c.drbd.fates[on] = missing("the host is not a node in the CIB, so it gets no replica. If Pacemaker has another name for it, add --nodes DRBD-HOST=PACEMAKER-NODE")
+		c.drbd.fates[on] = missing("the host is not a node in the CIB, so it gets no replica. If Pacemaker has another name for it, add " + remedy(memberName(on.Arg(1), all)+"=NODE"))
+		pairs = append(pairs, memberName(on.Arg(1), all)+"=NODE")
 		for _, host := range on.Words[1:] {
-			if n := cmp.Or(c.host(host), c.hostAt(on)); n != nil {
+			if n := cmp.Or(c.host(host, memberName(host, all)), c.hostAt(on)); n != nil {
 				r.replicas[n], c.drbd.fates[on] = true, fate{convert.Carried, "the service runs only on nodes that have the DRBD resource"}
 			}
 		}
 		s.unknownHost = s.unknownHost || c.drbd.fates[on].kind == convert.Missing
 	}
 	if s.unknownHost && len(r.replicas) == 0 {
-		s.block(r.element, "no host of its DRBD resource has the name of a cluster node. Import again with --nodes DRBD-HOST=PACEMAKER-NODE for each host")
+		s.block(r.element, "no host of its DRBD resource has the name of a cluster node. Import again with "+remedy(pairs...))
 	}
 	for _, n := range c.nodes {
 		if !r.replicas[n] {
@@ -214,11 +225,19 @@ func (c *converter) mode(r *resource, volume string) string {
 	}
 	for _, own := range slices.Concat(section.Find("connection", "net", "protocol"), section.Find("connection-mesh", "net", "protocol")) {
 		c.drbd.fates[own] = fate{convert.Otherwise, "a volume has one mode for all of its replicas, which is " + mode + ". For a distant replica, write a remote block"}
+		if mode == "sync" && strings.EqualFold(own.Arg(1), "C") {
+			c.drbd.fates[own] = fate{convert.Carried, `mode = "sync"`}
+		} else if strings.EqualFold(own.Arg(1), protocol.Arg(1)) {
+			c.drbd.fates[own] = c.drbd.fates[protocol]
+		}
 	}
 	if section == nil {
 		c.tell(r.element, convert.Otherwise, "its resource file was not given, so the import assumes protocol C, a disk on every node, and no volume that the CIB does not use")
 	} else {
 		c.drbd.fates[section] = fate{convert.Carried, volume + " of service " + convert.Quote(r.service.name)}
+	}
+	if r.why != "" { // only its options are reported
+		delete(c.drbd.fates, section)
 	}
 	return mode
 }

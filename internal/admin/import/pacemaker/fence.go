@@ -126,6 +126,7 @@ func (c *converter) device(r *resource) *device {
 	case cmp.Or(r.params.value("pcmk_off_action"), "off") != "off":
 		r.refuse("pcmk_off_action replaces the off action, which hanode needs")
 	}
+	d.validate(c.nodes[:1]) // the agent alone, because no correction of its parameters helps if that is refused
 	c.targets(d)
 	if timeout, ok := duration(c.fenceTimeout(r).Get("value")); ok {
 		d.text += "timeout = " + convert.Duration(min(max(timeout, time.Second), 10*time.Minute)) + "\n"
@@ -150,12 +151,7 @@ func (c *converter) device(r *resource) *device {
 	if len(params) > 0 {
 		d.text += "params = " + quoteMap(params) + "\n"
 	}
-	if r.why == "" {
-		targets := slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return !d.covers(n) })
-		if _, problems := spec.Parse("", []byte(d.block(d.name, targets, 1))); len(problems) > 0 {
-			r.refuse(problems[0].What + " (" + problems[0].Remedy + ")")
-		}
-	}
+	d.validate(slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return !d.covers(n) }))
 	action := "off"
 	if r.why == "" && !oneOf(c.fenceAction(r).Get("value"), "off poweroff") { // the parser has accepted the agent's name
 		if d.staysOff = c.maySwitchOn(r); d.staysOff == nil {
@@ -164,6 +160,15 @@ func (c *converter) device(r *resource) *device {
 	}
 	d.text = fmt.Sprintf("action = %q\n", action) + d.text
 	return d
+}
+
+// validate refuses a device whose block the parser rejects.
+func (d *device) validate(nodes []*node) {
+	if d.why == "" {
+		if _, problems := spec.Parse("", []byte(d.block(d.name, nodes, 1))); len(problems) > 0 {
+			d.refuse(problems[0].What + " (" + problems[0].Remedy + ")")
+		}
+	}
 }
 
 // replaceIPMIPlugin turns the Linux-HA plug-in external/ipmi into fence_ipmilan, which runs the same ipmitool.
@@ -310,14 +315,16 @@ func (c *converter) fenceMode(s *service) {
 	switch {
 	case s.needsFence != nil:
 		s.keys.WriteString("fence = \"required\"\n")
-		if unfenced >= 0 && len(s.nodes) > 1 {
-			r := s.needsFence
+		if unfenced < 0 || len(s.nodes) < 2 {
+			return
+		}
+		for _, r := range s.needsFence {
 			why := "the effect of " + r.id + " can outlast its processes, which needs power fencing, and no fence device was converted for " + s.nodes[unfenced].name
 			if r.kind == kindGuest {
 				why += ". To run the virtual machine without one, see hanode spec example vm"
 			} else if r.kind == kindProcess && r.class == "ocf" && !cluster.ClassifyAgent(r.provider+":"+r.agent, nil).Known {
 				why = "hanode does not know the agent of " + r.id + ", so it needs power fencing, and no fence device was converted for " + s.nodes[unfenced].name +
-					`. If the agent only starts processes, set effect = "processes" and remove fence`
+					`. If the agent only starts processes, set effect = "processes". Remove fence when no resource needs it`
 			}
 			s.block(r.element, why)
 		}

@@ -170,6 +170,10 @@ func (c *converter) readNodes(given map[string]string) error {
 			listed = append(listed, &element{Name: "node", Line: 1, Attrs: []cib.Attr{{Name: "uname", Value: uname}}})
 		}
 	}
+	var unames []string
+	for _, e := range listed {
+		unames = append(unames, e.Get("uname"))
+	}
 	for _, e := range listed {
 		uname := e.Get("uname")
 		if kind := e.Get("type"); kind == "remote" || kind == "ping" {
@@ -183,7 +187,8 @@ func (c *converter) readNodes(given map[string]string) error {
 		if len(c.nodes) == cluster.MaxMembers-1 {
 			return fmt.Errorf("it has more than %d nodes, which is the limit of a cluster with a witness", cluster.MaxMembers-1)
 		}
-		n := &node{uname: uname, name: cmp.Or(given[uname], memberName(uname, listed)), attributes: c.options("instance_attributes", e)}
+		name := memberName(uname, unames)
+		n := &node{uname: uname, name: cmp.Or(given[uname], given[name], name), attributes: c.options("instance_attributes", e)}
 		if i := slices.Index(names(c.nodes), n.name); i >= 0 {
 			return fmt.Errorf("the nodes %s and %s would both be named %s. Name them with --nodes a=HOST,b=HOST",
 				convert.Printable(c.nodes[i].uname), convert.Printable(uname), convert.Printable(n.name))
@@ -195,8 +200,8 @@ func (c *converter) readNodes(given map[string]string) error {
 		return errors.New("it lists no cluster nodes. Name them with --nodes a=HOST,b=HOST")
 	}
 	for uname := range given {
-		if !slices.ContainsFunc(c.nodes, func(n *node) bool { return n.uname == uname }) {
-			return fmt.Errorf("it has no node named %s", convert.Printable(uname))
+		if !slices.ContainsFunc(c.nodes, func(n *node) bool { return n.uname == uname || memberName(n.uname, unames) == uname }) {
+			return fmt.Errorf("it has no node named %s. Its nodes are %s", convert.Printable(uname), c.unames())
 		}
 	}
 	return nil
@@ -206,12 +211,12 @@ var notInMemberName = lazyregexp.New(`[^a-z0-9-]+`)
 
 // memberName returns the short host name, or the full name if another node has the same short one. A name that is too long loses its
 // beginning, because the numbers of nodes are at the end.
-func memberName(uname string, all []*element) string {
+func memberName(uname string, all []string) string {
 	const longest = 32
 	short := func(s string) string { return strings.ToLower(strings.Split(s, ".")[0]) }
 	name := short(uname)
-	if _, err := netip.ParseAddr(uname); err == nil || slices.ContainsFunc(all, func(e *element) bool {
-		return !strings.EqualFold(e.Get("uname"), uname) && short(e.Get("uname")) == name
+	if _, err := netip.ParseAddr(uname); err == nil || slices.ContainsFunc(all, func(other string) bool {
+		return !strings.EqualFold(other, uname) && short(other) == name
 	}) {
 		name = strings.ToLower(uname)
 	}
@@ -227,6 +232,15 @@ func (c *converter) node(uname string) *node {
 		}
 	}
 	return nil
+}
+
+// unames lists the names that the nodes have in Pacemaker.
+func (c *converter) unames() string {
+	var list []string
+	for _, n := range c.nodes {
+		list = append(list, n.uname)
+	}
+	return oneLine(strings.Join(list, ", "))
 }
 
 func names(nodes []*node) (out []string) {

@@ -57,8 +57,10 @@ func (c *converter) locations() {
 		}
 	}
 	for _, r := range c.primitives {
-		f := missing("no ping check replaces it, because it has several hosts or no rule bans a node without connectivity. Add a check with ping")
-		if r.checked {
+		f := missing("no ping check replaces it, because no rule bans a node without connectivity. Add a check with ping")
+		if len(strings.Fields(r.params.value("host_list"))) > 1 {
+			f = missing("no ping check replaces it, because it has several hosts. Add a check with ping")
+		} else if r.checked {
 			f = fate{convert.Otherwise, "a ping check in each service whose rule uses it. It has for = " + convert.Duration(c.pingDelay(r)) +
 				", which covers the monitor interval, attempts, timeout and dampen"}
 		}

@@ -165,7 +165,7 @@ func (c *converter) agent(s *service, r *resource) (text string, f fate) {
 	case class.Effect == cluster.EffectPersistent && r.everywhere():
 		r.refuse("a clone of " + agent + " can leave " + class.Leaves + " behind, and a service that runs everywhere is never fenced. Set this up on each node at boot")
 	case class.Effect == cluster.EffectPersistent:
-		s.needsFence = cmp.Or(s.needsFence, r)
+		s.needsFence = append(s.needsFence, r)
 	}
 	if r.why != "" {
 		return "", f

@@ -48,7 +48,7 @@ func TestTheReportGivesEachTrueCause(t *testing.T) {
 		{name: "a cycle", resources: wrap("group", "g", unit("x"), unit("y")), constraints: `<rsc_order first="y" then="x"/>`, want: list("y starts both before and after x")},
 		{name: "a group with one reference", resources: unit("x") + wrap("group", "g", unit("y"), `<primitive_ref id="x"/>`), want: list(comment+`"g"`, comment+`"x"`)},
 		{name: "other hosts", resources: onVolume(data()), constraints: onDRBD, res: "resource r0 { device /dev/drbd0; on p {} on q {} }",
-			want: list("--nodes DRBD-HOST=PACEMAKER-NODE"), not: list("no node is allowed", "fewer than two")},
+			want: list("--nodes p=NODE,q=NODE"), not: list("no node is allowed", "fewer than two")},
 	})
 }
 

@@ -105,7 +105,7 @@ func (c *converter) chooseServers(s *service) {
 				r.refuse("its data is not on DRBD, and it needs the cloned server that the import replaces for the data on DRBD")
 			}
 			if r.kind == kindNFSServer && r.class != "ocf" && !r.everywhere() { // the unit starts threads in the kernel
-				s.needsFence = r
+				s.needsFence = append(s.needsFence, r)
 			} else if r.kind == kindNFSServer && r.everywhere() && len(ofKind(c.primitives, kindDRBD)) > 0 {
 				r.refuse("a lease cannot stop the kernel's NFS server, and no exportfs resource shows which service it exports. See hanode spec example nfs")
 			}

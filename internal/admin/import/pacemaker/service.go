@@ -30,7 +30,7 @@ type service struct {
 	reads          *service // the database on whose standby it runs
 	dependents     []dependent
 	pings          []*resource
-	needsFence     *resource
+	needsFence     []*resource
 	processes      map[*resource]bool
 	announceLate   bool   // see addressesComeLast
 	onFail         string // the strictest on-fail of a monitor: "", "failover" or "stop"
@@ -55,7 +55,7 @@ type cause struct {
 	why string
 }
 
-// maxCauses keeps the report of a large service short.
+// maxCauses bounds how many causes a service lists in addition to one for each member, because one constraint can block every service.
 const maxCauses = 10
 
 // dependent is a service that Pacemaker would not start without another.
@@ -65,7 +65,7 @@ type dependent struct {
 }
 
 func (s *service) block(at *element, why string) {
-	if s.blocked = cmp.Or(s.blocked, why); len(s.causes) < maxCauses && !slices.Contains(s.causes, cause{at, why}) {
+	if s.blocked = cmp.Or(s.blocked, why); len(s.causes) < maxCauses+len(s.members) && !slices.Contains(s.causes, cause{at, why}) {
 		s.causes = append(s.causes, cause{at, why})
 	}
 }
@@ -185,7 +185,11 @@ func (c *converter) cloneOptions(s *service, r *resource) {
 	if !r.everywhere() {
 		if r.clone() != nil {
 			for _, name := range strings.Fields("promotable clone-max clone-node-max master-max promoted-max master-node-max promoted-node-max globally-unique") {
-				c.tell(r.clone().own[name], convert.NotNeeded, "a service has one active node, and a replica on each of its other nodes")
+				e, f := r.clone().own[name], notNeeded("a service has one active node, and a replica on each of its other nodes")
+				if n, ok := score(e.Get("value")); ok && name == "clone-max" && r.replicates() && n < len(s.nodes) {
+					f = fate{convert.Otherwise, fmt.Sprintf("service %q has a replica on each of its %d nodes, and can run on any of them. To keep the limit, shorten its nodes", s.name, len(s.nodes))}
+				}
+				c.tell(e, f.kind, f.how)
 			}
 		}
 		return

@@ -86,7 +86,13 @@ func (c *converter) storage(s *service) {
 			continue
 		}
 		if len(replicas) > 0 && numberedDevice.MatchString(device) && !slices.ContainsFunc(replicas, hasUnknownDevices) {
-			r.refuse("DRBD's files give other devices to the DRBD resources of its service")
+			if !c.spend(len(c.drbd.devices) * len(replicas)) {
+				return
+			}
+			defined := slices.DeleteFunc(keys(c.drbd.devices), func(d string) bool {
+				return !drbdDevice.MatchString(d) || !slices.ContainsFunc(replicas, func(o *resource) bool { return o.drbdName().Get("value") == c.drbd.devices[d].resource })
+			})
+			r.refuse("its device is " + device + ", but DRBD's files define only " + strings.Join(defined, ", ") + " for its service. Correct the exported CIB or DRBD's file, and import again")
 			continue
 		}
 		if len(replicas) == 1 && drbdDevice.MatchString(device) {
@@ -386,7 +392,7 @@ func (c *converter) disk(s *service, fs *resource) bool {
 		text += "options = " + convert.QuoteList(options) + "\n"
 	}
 	s.write(fs, text+"}")
-	s.needsFence = cmp.Or(s.needsFence, fs)
+	s.needsFence = append(s.needsFence, fs)
 	c.tell(fs.element, convert.Carried, disk)
 	for _, name := range []string{"device", "directory", "fstype", "options"} {
 		c.tell(fs.params[name], convert.Carried, "a key of "+disk)
