@@ -1,6 +1,7 @@
 package pacemaker
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"net/netip"
@@ -159,13 +160,14 @@ func (c *converter) nfs(s *service, r *resource) {
 		return
 	}
 	config := "/etc/ganesha/" + s.name + ".conf"
-	blocks, home, why := c.exports(s, r, config)
-	listen := netip.IPv6Unspecified()
+	listen, refusal := netip.IPv6Unspecified(), ""
 	if addresses := s.addresses(); c.nfsCount > 1 && len(addresses) != 1 {
-		why = "several NFS servers can share a node only if each has exactly one address. This applies to all exports of its service"
+		refusal = "several NFS servers can share a node only if each has exactly one address. This applies to all exports of its service"
 	} else if c.nfsCount > 1 {
 		listen = addresses[0]
 	}
+	blocks, home, why := c.exports(s, r, config, refusal)
+	why = cmp.Or(refusal, why)
 	for _, m := range slices.Concat(ofKind(s.members, kindNFSServer), ofKind(s.members, kindExport)) {
 		if m.refuse(why); c.reportRefusal(m) {
 			continue
@@ -219,8 +221,8 @@ func (c *converter) nfs(s *service, r *resource) {
 }
 
 // exports returns the lines of the EXPORT blocks, and the file system that contains them. It leaves out the exports that it refuses.
-// If there is nothing to serve, it returns the reason.
-func (c *converter) exports(s *service, last *resource, config string) (lines []string, home, why string) {
+// A refusal applies to all of them. If there is nothing to serve, it returns the reason.
+func (c *converter) exports(s *service, last *resource, config, refusal string) (lines []string, home, why string) {
 	all, root := slices.Concat(c.nfsRoots, ofKind(s.members, kindExport)), ""
 	clients := map[string][]client{}
 	for _, e := range c.exportTable {
@@ -246,7 +248,7 @@ func (c *converter) exports(s *service, last *resource, config string) (lines []
 		case home != "" && home != path.Clean(fs.params.value("directory")):
 			e.refuse("one NFS-Ganesha keeps its file handles valid for only one volume. Move the exported directories into one")
 		}
-		if e.why != "" {
+		if e.refuse(refusal); e.why != "" {
 			if e.service == nil { // nfs reports the members
 				s.block(last.element, "the export "+e.id+" cannot be converted: "+e.why)
 			}

@@ -18,6 +18,9 @@ func TestARefusedResourceDoesNotRemoveTheServer(t *testing.T) {
 			want: list(comment, `process "tgtd"`, `check "iscsi"`, "good.img", "later: apt install tgt"), not: list("--lun 2")},
 		{name: "the last export", resources: onVolume(data(), good, bad), constraints: onDRBD, want: served, not: unserved},
 		{name: "the first export", resources: onVolume(data(), bad, good), constraints: onDRBD, want: served, not: unserved},
+		{name: "two servers without addresses", constraints: onDRBD, exports: "/srv/data h(fsid=0)",
+			resources: onVolume(data(), good) + wrap("group", "h", ocf("nfsd", "heartbeat:nfsserver")),
+			want:      list("not-carried primitive good", "exactly one address"), not: list("mounts it as", "an export of NFS-Ganesha")},
 		{name: "every export", resources: onVolume(data(), script("nfsd", "nfs-kernel-server"), bad), constraints: onDRBD,
 			want: list(comment, "not-carried primitive nfsd", "export option sec"), not: list("replaces the kernel's server", "an export in", "has found no export")},
 	})
