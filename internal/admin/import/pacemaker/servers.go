@@ -105,7 +105,7 @@ func (c *converter) chooseServers(s *service) {
 				r.refuse("its data is not on DRBD, and it needs the cloned server that the import replaces for the data on DRBD")
 			}
 			if r.kind == kindNFSServer && r.class != "ocf" && !r.everywhere() { // the unit starts threads in the kernel
-				s.needsFence = r
+				s.needsFence = append(s.needsFence, r)
 			} else if r.kind == kindNFSServer && r.everywhere() && len(ofKind(c.primitives, kindDRBD)) > 0 {
 				r.refuse("a lease cannot stop the kernel's NFS server, and no exportfs resource shows which service it exports. See hanode spec example nfs")
 			}
@@ -167,10 +167,10 @@ func (s *service) filesystemOf(file string) (found *resource) {
 	return found
 }
 
-// isLast reports whether r is the last member of its service with one of the kinds.
+// isLast reports whether r is the last member of its service that has one of the kinds and has not been refused.
 func (r *resource) isLast(kinds ...kind) bool {
 	later := r.service.members[slices.Index(r.service.members, r)+1:]
-	return !slices.ContainsFunc(later, func(p *resource) bool { return slices.Contains(kinds, p.kind) })
+	return !slices.ContainsFunc(later, func(p *resource) bool { return p.why == "" && slices.Contains(kinds, p.kind) })
 }
 
 // carry reports the parameters that a generated server takes over.

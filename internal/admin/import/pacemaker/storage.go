@@ -86,7 +86,13 @@ func (c *converter) storage(s *service) {
 			continue
 		}
 		if len(replicas) > 0 && numberedDevice.MatchString(device) && !slices.ContainsFunc(replicas, hasUnknownDevices) {
-			r.refuse("DRBD's files give other devices to the DRBD resources of its service")
+			if !c.spend(len(c.drbd.devices) * len(replicas)) {
+				return
+			}
+			defined := slices.DeleteFunc(keys(c.drbd.devices), func(d string) bool {
+				return !drbdDevice.MatchString(d) || !slices.ContainsFunc(replicas, func(o *resource) bool { return o.drbdName().Get("value") == c.drbd.devices[d].resource })
+			})
+			r.refuse("its device is " + device + ", but DRBD's files define only " + strings.Join(defined, ", ") + " for its service. Correct the exported CIB or DRBD's file, and import again")
 			continue
 		}
 		if len(replicas) == 1 && drbdDevice.MatchString(device) {
@@ -223,6 +229,10 @@ type volume struct {
 
 func (v *volume) String() string { return "volume " + convert.Quote(v.name) }
 
+func (v *volume) block(mode string) string {
+	return fmt.Sprintf("%s {\npath = %s\nmode = %q\n}", v, convert.Quote(v.dir), mode)
+}
+
 // contains reports whether a path is in a directory or is that directory.
 func contains(dir, file string) bool {
 	return strings.HasPrefix(path.Clean(file)+"/", strings.TrimSuffix(path.Clean(dir), "/")+"/")
@@ -232,7 +242,7 @@ func contains(dir, file string) bool {
 func (c *converter) addVolume(s *service, r, replica *resource, name, dir string) *volume {
 	v := &volume{name: s.label("volume", name), dir: dir}
 	s.volumes = append(s.volumes, v)
-	s.write(r, fmt.Sprintf("%s {\npath = %s\nmode = %q\n}", v, convert.Quote(dir), c.mode(replica, v.String())))
+	s.write(r, v.block(c.mode(replica, v.String())))
 	return v
 }
 
@@ -382,7 +392,7 @@ func (c *converter) disk(s *service, fs *resource) bool {
 		text += "options = " + convert.QuoteList(options) + "\n"
 	}
 	s.write(fs, text+"}")
-	s.needsFence = cmp.Or(s.needsFence, fs)
+	s.needsFence = append(s.needsFence, fs)
 	c.tell(fs.element, convert.Carried, disk)
 	for _, name := range []string{"device", "directory", "fstype", "options"} {
 		c.tell(fs.params[name], convert.Carried, "a key of "+disk)
