@@ -8,9 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -167,43 +165,10 @@ func (b *dbBed) measureGaps(s pgSystem, runs, scale int) map[string][]float64 {
 	return gaps
 }
 
-// measureThroughput alternates between hanode and the same two servers without it, and returns the ratio of each round.
-func (b *dbBed) measureThroughput(rounds int) (ratios []float64) {
-	primary := b.awaitInSync()
-	tps := func() float64 {
-		address := b.member(primary).address
-		b.until("the standby is synchronous", func() bool {
-			rows, _ := b.sql(address, time.Second, "select 1 from pg_stat_replication where sync_state = 'sync'")
-			return len(rows) == 1
-		})
-		out := b.on(primary, asPostgres(b.bin+"/pgbench -n -h /tmp -c 4 -T 8 postgres"))
-		n, err := strconv.ParseFloat(regexp.MustCompile(`tps = ([0-9.]+)`).FindStringSubmatch(out)[1], 64)
-		must(b.T, err)
-		return n
-	}
-	for range rounds {
-		b.hanodeOK("service", "stop", "db", "--yes")
-		b.awaitStandbyStopped(otherNode(primary))
-		// hanode's settings stay in the files, so the servers find each other. wal_log_hints is only needed for a rewind.
-		for _, node := range []string{primary, otherNode(primary)} {
-			b.on(node, asPostgres(b.bin+"/pg_ctl -D "+dbData+" -l /tmp/plain.log -o '-c wal_log_hints=off' -w start"))
-		}
-		plain := tps()
-		for _, node := range []string{primary, otherNode(primary)} {
-			b.on(node, asPostgres(b.bin+"/pg_ctl -D "+dbData+" -w stop"))
-		}
-		must(b.T, sleep(b.ctx, 3*time.Second)) // hanode inspects the directories again
-		b.hanodeOK("service", "start", "db")
-		primary = b.awaitInSync()
-		managed := tps()
-		b.Logf("pgbench: %.0f with hanode, %.0f without", managed, plain)
-		ratios = append(ratios, managed/plain)
-	}
-	return ratios
-}
-
-func (b *dbBed) awaitStandbyStopped(node string) {
-	b.until("the standby has stopped", func() bool { return b.on(node, "test -e "+dbData+"/postmaster.pid || echo gone") == "gone" })
+// fillDB creates pgbench's tables in the stopped database of a node.
+func (b *dbBed) fillDB(node string, scale int) {
+	control := asPostgres(b.bin + "/pg_ctl -w -l /tmp/init.log -D " + dbData)
+	b.on(node, fmt.Sprintf("%s start; %s -h /tmp -i -q -s %d postgres; %[1]s stop", control, asPostgres(b.bin+"/pgbench"), scale))
 }
 
 func TestMeasureAgainstPatroni(t *testing.T) {
@@ -211,10 +176,11 @@ func TestMeasureAgainstPatroni(t *testing.T) {
 	if _, err := fmt.Sscan(os.Getenv("HANODE_BENCH_PATRONI"), &runs, &scale); err != nil {
 		t.Skip("runs in make bench NAME=patroni")
 	}
-	systems := map[string]func(*dbBed) pgSystem{"replication": (*dbBed).withReplication, "volume": (*dbBed).withVolume, "patroni": (*dbBed).withPatroni}
+	systems := map[string]func(*dbBed) pgSystem{"replication": (*dbBed).withReplication, "volume": (*dbBed).withVolume, "patroni": (*dbBed).withPatroni,
+		"throughput": (*dbBed).withReplication}
 	results := map[string]map[string][]float64{}
 	t.Run("systems", func(t *testing.T) {
-		for _, name := range strings.Fields(cmp.Or(os.Getenv("HANODE_BENCH_SYSTEMS"), "replication volume patroni")) {
+		for _, name := range strings.Fields(cmp.Or(os.Getenv("HANODE_BENCH_SYSTEMS"), "replication volume patroni throughput")) {
 			t.Run(name, func(t *testing.T) {
 				if _, err := exec.LookPath("patroni"); name == "patroni" && err != nil {
 					t.Fatal("install Debian's packages patroni, etcd-server and python3-etcd")
@@ -222,12 +188,13 @@ func TestMeasureAgainstPatroni(t *testing.T) {
 				dir, err := os.MkdirTemp("", fmt.Sprintf("hanode-lab-%d-", os.Getpid())) // on a disk, because fsync matters
 				must(t, errors.Join(err, os.Chmod(dir, 0o755)))
 				b := newDBBed(t, dir, "a", "b")
-				control := asPostgres(b.bin + "/pg_ctl -w -l /tmp/init.log -D " + dbData)
-				b.on("a", fmt.Sprintf("%s start; %s -h /tmp -i -q -s %d postgres; %[1]s stop", control, asPostgres(b.bin+"/pgbench"), scale))
+				b.fillDB("a", scale)
 				s := systems[name](b)
 				s.start()
-				if results[name] = b.measureGaps(s, runs, scale); name == "replication" {
-					results[name]["pgbench ratio"] = b.measureThroughput(runs)
+				if name == "throughput" {
+					results[name] = map[string][]float64{"pgbench ratio": b.measureThroughput(runs, scale)}
+				} else {
+					results[name] = b.measureGaps(s, runs, scale)
 				}
 			})
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hanode/hanode/internal/admin/examples"
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/sandbox/lab/world"
 )
 
 // verifyVar enables the long tests of verify. It is the number of services with which time and CPU are measured.
@@ -207,13 +208,13 @@ func TestVerifyCoversTheOtherSite(t *testing.T) {
 	o.finds(nodeA, api.VerifySkipped, "program.installed/db/"+lyon)
 }
 
-// cpuOf is the CPU time that all processes of a host have used.
-func (o *office) cpuOf(host string) time.Duration {
-	stat, err := os.ReadFile(filepath.Join(o.world.Host(host).Cgroup(), "cpu.stat"))
-	must(o.T, err)
+// hostCPU is the CPU time that all processes of a host have used.
+func hostCPU(t *testing.T, h *world.Host) time.Duration {
+	stat, err := os.ReadFile(filepath.Join(h.Cgroup(), "cpu.stat"))
+	must(t, err)
 	var micros time.Duration
 	_, err = fmt.Sscanf(string(stat), "usage_usec %d", &micros)
-	must(o.T, err)
+	must(t, err)
 	return micros * time.Microsecond
 }
 
@@ -227,9 +228,9 @@ func TestVerifyStaysWithinItsTimeAndCPU(t *testing.T) {
 	o.types(nodeA, "hanode apply --yes ha.hcl")
 	o.findsNoFailure(nodeA, "")
 	for range 5 {
-		a, b := o.cpuOf(nodeA), o.cpuOf(nodeB)
+		a, b := hostCPU(t, o.world.Host(nodeA)), hostCPU(t, o.world.Host(nodeB))
 		r := o.verifies(nodeA, "")
-		a, b = o.cpuOf(nodeA)-a, o.cpuOf(nodeB)-b
+		a, b = hostCPU(t, o.world.Host(nodeA))-a, hostCPU(t, o.world.Host(nodeB))-b
 		if t.Logf("%d services: %v, with %v of CPU on a and %v on b", services, r.TookMs.D(), a, b); r.TookMs.D() > 10*time.Second || max(a, b) > time.Second {
 			t.Error("that is more than 10 s, or more than 1 s of CPU on a node")
 		}
