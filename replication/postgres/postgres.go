@@ -46,7 +46,8 @@ type Config struct {
 // Driver controls one server.
 type Driver struct {
 	Config
-	conn *pgconn.PgConn // to the local server; nil: none is open
+	conn     *pgconn.PgConn // to the local server; nil: none is open
+	prepared bool           // prepareSQL has run on conn
 
 	waits      native.Waits
 	order      []cluster.MemberNo // of the standbys in synchronous_standby_names
@@ -67,7 +68,7 @@ func New(c Config) *Driver { return &Driver{Config: c} }
 func (d *Driver) Close() {
 	if d.conn != nil {
 		hangUp(d.conn)
-		d.conn = nil
+		d.conn, d.prepared = nil, false
 	}
 }
 

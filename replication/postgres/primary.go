@@ -21,13 +21,18 @@ import (
 )
 
 // The standbys are read before the position, so that none appears to be ahead of its primary.
-const observeSQL = `
+const observeSQL = `execute standbys; execute server`
+
+// prepareSQL runs once in each session. Parsing and planning these statements costs more than executing them.
+const prepareSQL = `
+prepare standbys as
 select a.application_name, w.state, w.flush_lsn, w.replay_lsn, w.pid, (select slot_name from pg_get_replication_slots() where active_pid = w.pid)
 from pg_stat_get_wal_senders() w, pg_stat_get_activity(w.pid) a order by w.flush_lsn desc nulls last;
+prepare server as
 select r, case when r then pg_last_wal_receive_lsn() else pg_current_wal_flush_lsn() end, pg_last_wal_replay_lsn(),
   current_setting('synchronous_standby_names'), ` + commitsWait + `, (pg_stat_get_wal_receiver()).status,
   case when r then pg_is_wal_replay_paused() end, r and exists(select from pg_stat_get_activity(null) where wait_event = 'RestoreCommand')
-from pg_is_in_recovery() r`
+from pg_is_in_recovery() r;`
 
 const commitsWait = `current_setting('synchronous_commit') in ('on', 'remote_apply')`
 
@@ -36,10 +41,15 @@ const writeWAL = `begin; set local synchronous_commit = %s; select pg_logical_em
 
 // Observe samples the running server.
 func (d *Driver) Observe(ctx context.Context) (s native.Sample, err error) {
-	rows, err := d.query(ctx, observeSQL)
+	sql := observeSQL
+	if !d.prepared {
+		sql = prepareSQL + sql
+	}
+	rows, err := d.query(ctx, sql)
 	if err != nil {
 		return s, err
 	}
+	d.prepared = true
 	own := rows[len(rows)-1]
 	s.Primary, s.Position = own[0] == "f", parseLSN(own[1])
 	if !s.Primary {

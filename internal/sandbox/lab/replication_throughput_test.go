@@ -5,6 +5,7 @@ import (
 	"math"
 	"regexp"
 	"runtime"
+	"slices"
 	"strconv"
 	"time"
 
@@ -79,6 +80,9 @@ func (b *dbBed) measureThroughput(rounds, scale int) (ratios []float64) {
 	epoch := b.db().Epoch
 	for range rounds {
 		*managed, *plain = pgbenchPair{hosts: managed.hosts}, pgbenchPair{hosts: plain.hosts}
+		for _, host := range slices.Concat(managed.hosts[:2], plain.hosts) { // otherwise the older pair has less of its data in the page cache
+			b.sh(host, "cat "+dbData+"/base/*/[0-9]* >/dev/null")
+		}
 		for range turnsPerRound / 2 {
 			b.turn(plain, managed, 1)
 			b.turn(managed, plain, 1)
