@@ -208,7 +208,7 @@ func (m *Member) open(self link.Peer) error {
 		Certificate: m.identity.Load().TLS(),
 		Verify:      m.verify,
 		OnSecondRun: func(err error) { m.fatal(err) },
-		OnRemoved:   func() { m.fatal(m.expelled()) },
+		OnRemoved:   func() { m.fatal(m.RecordRemoval()) },
 	})
 	if err != nil {
 		return err
@@ -347,7 +347,7 @@ func (m *Member) Run(ctx context.Context) error {
 	stopLoop()
 	<-loopDone
 	if m.leaving {
-		_ = m.expelled() // also if it is stopped before removedStays has passed
+		_ = m.RecordRemoval() // also if it is stopped before removedStays has passed
 	}
 	m.relay.Close()
 	m.mesh.Receive(nil)

@@ -243,14 +243,14 @@ func (m *Member) outcast() {
 func (m *Member) leaveSoon() {
 	select {
 	case <-time.After(removedStays):
-		m.fatal(m.expelled())
+		m.fatal(m.RecordRemoval())
 	case <-m.ctx.Done():
 	}
 }
 
-// expelled remembers that this member was removed, and is what its daemon ends with. Who hears it from another member ends at once: that one no longer counts on it, and has
+// RecordRemoval remembers that this member was removed, and is what its daemon ends with. Who hears it from another member ends at once: that one no longer counts on it, and has
 // perhaps forked the cluster and serves what this one would serve.
-func (m *Member) expelled() error {
+func (m *Member) RecordRemoval() error {
 	if err := m.cfg.Dir.markRemoved(); err != nil {
 		m.log.Warn("cannot record that this member was removed", "err", err)
 	}

@@ -104,7 +104,7 @@ func TestAFailedWriteToTheStateDirectoryIsLogged(t *testing.T) {
 		must(t, sysfault.Fail(t, "^rename", func() error {
 			wantFailure(t, a.m.Dir().SaveAddrs(at(9)), "identity.json")
 			a.m.savePast()
-			wantFailure(t, a.m.expelled(), "was removed")
+			wantFailure(t, a.m.RecordRemoval(), "was removed")
 			a.m.logFailed(raft.ErrSetBack{})
 			return nil
 		}))

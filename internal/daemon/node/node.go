@@ -116,6 +116,8 @@ type life struct {
 	stop  context.CancelFunc // ends the daemon in good order
 	again atomic.Bool        // and then it starts anew
 
+	removal atomic.Pointer[error] // what the process exits with after this node has left its cluster
+
 	reverted revertedChanges // used only by compareSites
 
 	admitted atomic.Bool // the log has admitted this run, so further commands are news

@@ -31,7 +31,9 @@ func (n *Node) newOperator() *operate.Backend {
 			return n.orders.give(ctx, n.m, o)
 		},
 		End: func(anew bool) {
-			n.again.Store(anew)
+			if n.again.Store(anew); !anew { // only a node that has left exits without a restart
+				n.removal.Store(new(n.m.RecordRemoval()))
+			}
 			n.stop()
 		}})
 }

@@ -69,7 +69,9 @@ func Run(ctx context.Context, o api.RunOptions) error {
 	}
 	n, err := New(Config{Health: o.Health, DataDir: o.DataDir, Socket: o.Socket, Group: o.Group, Version: o.Version.Version, Log: o.Log, Metrics: o.Metrics})
 	if err == nil {
-		err = n.Run(ctx)
+		if err = n.Run(ctx); err == nil && n.removal.Load() != nil {
+			err = *n.removal.Load()
+		}
 	}
 	if errors.Is(err, member.ErrRemoved) {
 		data.Farewell(o.DataDir, o.Log)

@@ -137,7 +137,7 @@ func TestLifeOfANodeThatLeaves(t *testing.T) {
 	for name, lines := range map[string][]string{
 		"member remove":  commands(section(t, membersPage, "Removing a member")),
 		"without a wipe": {"a#  hanode member remove b"},
-		"leave":          {"b#  hanode leave --wipe", "b#  systemctl disable --now hanode"},
+		"leave":          {"b#  hanode leave --wipe"}, // systemd must not restart the daemon
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newShop(t)
