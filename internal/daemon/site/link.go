@@ -203,14 +203,28 @@ func (s *Sites) makeMutual(ctx context.Context, v *visit) error {
 	}
 	var all errgroup.Group
 	for _, node := range v.state().Connected {
-		if !slices.ContainsFunc(guests, func(g state.Guest) bool { return g.Name == node }) {
-			all.Go(func() error { return s.invite(ctx, v, node) })
+		var known *state.Guest
+		if at := slices.IndexFunc(guests, func(g state.Guest) bool { return g.Name == node }); at >= 0 {
+			known = &guests[at]
+		}
+		if known == nil || s.mayBeReplaced(known, guests) {
+			all.Go(func() error { return s.invite(ctx, v, node, known) })
 		}
 	}
 	return all.Wait()
 }
 
-func (s *Sites) invite(ctx context.Context, v *visit, node string) error {
+// mayBeReplaced reports whether a remote node that answers calls no longer connects to this site, as after "member replace".
+//
+// Each new registration uses up a member number, so a node that has never connected is not registered again.
+// Another node of its site must be connected, because removing all of them would end the link.
+func (s *Sites) mayBeReplaced(g *state.Guest, ofItsSite []state.Guest) bool {
+	connected := func(g state.Guest) bool { return time.Since(s.Heard(g.ID)) < deadAfter }
+	return g.Inc != 0 && !connected(*g) && slices.ContainsFunc(ofItsSite, connected)
+}
+
+// invite registers a node of the other site, unless it has a certificate from this one. It first removes the previous node of that name, if any.
+func (s *Sites) invite(ctx context.Context, v *visit, node string, previous *state.Guest) error {
 	ctx, cancel := context.WithTimeout(ctx, defaultCall)
 	defer cancel()
 	var uninvited bool
@@ -219,6 +233,11 @@ func (s *Sites) invite(ctx context.Context, v *visit, node string) error {
 	}
 	if v.id.Mutual && len(s.GuestsFrom(v.id.Site)) == 0 { // the link was ended meanwhile
 		return nil
+	}
+	if previous != nil {
+		if err := s.removeGuest(ctx, *previous, "policy", "a new node has its name"); err != nil {
+			return fmt.Errorf("cannot replace %s: %w", node, err)
+		}
 	}
 	t, _, err := s.m.MakeToken(ctx, membership.Invitation{Role: cluster.RoleGuest, Site: v.id.Site, Name: node, TTL: 10 * time.Minute, Who: "policy"})
 	if err == nil {
@@ -251,11 +270,16 @@ func (s *Sites) dismiss(ctx context.Context, site, node, who, reason string) err
 		if node != "" && g.Name != node {
 			continue
 		}
-		// The log refuses this only if the guest is gone already.
-		if _, err := s.commit(ctx, &state.Command{Who: who, Reason: reason, GuestSet: &state.GuestSet{Guest: state.Guest{ID: g.ID}, Remove: true},
-			Decision: &state.Decision{Kind: "site", OrderedBy: who, Reason: reason, Outcome: "done", Sentence: fmt.Sprintf("remote node %s of site %s was removed by %s", g.Name, site, who)}}); err != nil {
+		if err := s.removeGuest(ctx, g, who, reason); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (s *Sites) removeGuest(ctx context.Context, g state.Guest, who, reason string) error {
+	// The log refuses this only if the guest is gone already.
+	_, err := s.commit(ctx, &state.Command{Who: who, Reason: reason, GuestSet: &state.GuestSet{Guest: state.Guest{ID: g.ID}, Remove: true},
+		Decision: &state.Decision{Kind: "site", OrderedBy: who, Reason: reason, Outcome: "done", Sentence: fmt.Sprintf("remote node %s of site %s was removed by %s", g.Name, g.Site, who)}})
+	return err
 }

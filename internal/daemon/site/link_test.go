@@ -9,7 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/link"
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/internal/base/pki"
 	"github.com/hanode/hanode/internal/test/socketstest"
 	"github.com/hanode/hanode/internal/test/sysfault"
@@ -63,6 +65,41 @@ func TestAFailedInvitationIsRepeatedAfterAPause(t *testing.T) {
 			want(t, "unlinked nodes", lyon.unlinked("paris"), "[]")
 		})
 	}
+}
+
+func TestANodeWithoutItsCertificateIsLinkedAgain(t *testing.T) {
+	withLink(t, func(t *testing.T, paris, lyon *testNode) {
+		idOfA := func() cluster.NodeID { return lyon.m.Snapshot().State().GuestByName("a").ID }
+		old := idOfA()
+		// a keeps answering lyon's calls, like a new member with that name.
+		loseCertificate := func() {
+			paris.joining.Lock()
+			defer paris.joining.Unlock()
+			must(t, paris.endVisit(paris.visitAt("lyon")))
+		}
+		loseCertificate()
+		pass(time.Minute)
+		want(t, "the only node of paris", idOfA(), old)
+
+		token := valueOf(pki.ParseToken(lyon.token("paris")))
+		hash := pki.HashSecret(token.Secret[:])
+		lyon.apply(state.Command{GuestSet: &state.GuestSet{Guest: state.Guest{ID: cluster.NodeID{9}, Name: "b", Site: "paris"}, TokenHash: hash[:]}})
+		connectB := func() {
+			for range 60 {
+				lyon.noteHeard(cluster.NodeID{9})
+				pass(time.Second)
+			}
+		}
+		connectB()
+		want(t, "a has a new identity", idOfA() != old, true)
+		want(t, "connections", paris.Visit("lyon").Connected, "[x]")
+
+		// A node that cannot store its certificate must not use up the member numbers.
+		paris.cfg.Dir = "/dev/null/sites"
+		loseCertificate()
+		connectB()
+		want(t, "registrations", lyon.m.Snapshot().State().LastGuest, 4)
+	})
 }
 
 func TestRemovingASiteEndsTheLinkAtBothSites(t *testing.T) {

@@ -59,9 +59,12 @@ func ofSiteService(f func(*api.SiteService) Result) func(*Subject) Result {
 }
 
 var siteChecks = []Check{
-	{"site.link", "The WAN link to each remote node works in both directions", "check routes and firewalls between the sites; see hanode site status", Monitored, linked, eachLink(func(_ *Subject, l *api.SiteLink) Result {
-		return failIf(l.State != "connected", "%s at %s is not connected in both directions", l.Guest, l.Site)
-	})},
+	{"site.link", "The WAN link to each remote node works in both directions", "check routes and firewalls between the sites; see hanode site status", Monitored, linked, func(s *Subject) Result {
+		// The links are those of one node. The others report theirs through the alarm.
+		return worst(s.alarms(fail, alarm.SiteSilent), eachLink(func(_ *Subject, l *api.SiteLink) Result {
+			return failIf(l.State != "connected", "%s at %s is not connected in both directions", l.Guest, l.Site)
+		})(s))
+	}},
 	{"site.version", "Both sites run the same version", "complete the upgrade at both sites", Advisory, linked, eachLink(func(s *Subject, l *api.SiteLink) Result {
 		own := s.Status.Member(s.Status.Node)
 		if own == nil || l.Version == "" {

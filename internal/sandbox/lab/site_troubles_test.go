@@ -16,7 +16,7 @@ func TestOrdersBetweenSitesInTrouble(t *testing.T) {
 	for name, troubles := range map[string][]func(*office){
 		"moves":  {(*office).cutDuringAMove, (*office).failsAtLyon, (*office).movesAStoppedService, (*office).movesAll, (*office).slowLine},
 		"losses": {(*office).falseDeclaration, (*office).buildsParisAnew, (*office).parisIsGoneForGood},
-		"nodes":  {(*office).forgetsANode, (*office).activeDiesDuringAMove, (*office).recoversParis},
+		"nodes":  {(*office).forgetsANode, (*office).rebuildsANode, (*office).activeDiesDuringAMove, (*office).recoversParis},
 		"names":  {(*office).deletesDB, (*office).lyonHasTheName, (*office).bothShareOneName},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -143,6 +143,25 @@ func (o *office) forgetsANode() {
 	o.until("b is linked anew", siteWait, func() bool {
 		return slices.ContainsFunc(o.sites(lyon).Links, func(l api.SiteLink) bool { return l.Guest == nodeB && l.State == "connected" })
 	})
+}
+
+// rebuildsANode replaces b with an empty machine. It must receive data from lyon without a command there.
+func (o *office) rebuildsANode() {
+	o.switchesOff(nodeB)
+	for _, dir := range []string{"/var/lib/hanode", "/srv/.hanode-db"} {
+		must(o.T, os.RemoveAll(o.at(nodeB, dir)))
+	}
+	o.on(nodeB)
+	o.sees(nodeA, "hanode member replace b --yes", "token", siteWait)
+	o.types(nodeB, "hanode join --token TOKEN --name b --advertise 10.0.0.12 --unit && systemctl enable --now hanode")
+	o.protects("db")
+	o.followed()
+	o.types(nodeA, "hanode site switchover db")
+	o.writes(lyon, "rebuilt")
+	o.sees(nodeB, "ls /srv/db", "rebuilt", siteWait)
+	o.types(nodeA, "hanode site failback db")
+	o.sees(nodeB, "hanode switchover db --to a --yes; hanode status db", "PROTECTED", siteWait)
+	o.followed()
 }
 
 // activeDiesDuringAMove ends the node that carries the order out.
