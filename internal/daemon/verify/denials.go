@@ -3,6 +3,7 @@ package verify
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -27,6 +28,7 @@ type Denial struct {
 	Class   string // SELinux: of the object
 	Type    string // SELinux: of the object
 	Volume  string // the name of the service's volume that holds the object
+	Port    uint16 // SELinux: 0 unless the object is a port
 
 	Permissive   bool // SELinux has only logged it
 	Disconnected bool // AppArmor cannot reach the file from the root of the program's mount namespace
@@ -77,9 +79,15 @@ func (d *Denial) text() string {
 	return fmt.Sprintf("%s %s %s (%s) %s on %s, last at %s", d.Module, verb, d.Program, d.Domain, d.Access, object, d.At.UTC().Format("2006-01-02 15:04:05 UTC"))
 }
 
+// usualTypes are the SELinux types for the data and the ports of a domain.
+var usualTypes = map[string]struct{ data, port string }{"postgresql_t": {"postgresql_db_t", "postgresql_port_t"}}
+
+var appArmorSpecials = regexp.MustCompile(`[][*?{}^"\\]`)
+
 // remedy puts no name from the log into a command, because any user can choose the name of a file.
 func (d *Denial) remedy(s *Subject) string {
 	const reload = " on every node, and reload the profile with apparmor_parser -r"
+	const orModify = " (with -m instead of -a if it is already defined)"
 	path := ""
 	for _, v := range s.Service.Volumes {
 		if v.Name == d.Volume {
@@ -90,14 +98,20 @@ func (d *Denial) remedy(s *Subject) string {
 	case d.Disconnected:
 		return `add flags=(attach_disconnected) and the rule "/ rw," to the profile ` + d.Domain + reload
 	case d.Module == AppArmor && path != "":
-		return fmt.Sprintf(`add the rule "%s/{,**}" rwkl, to the profile %s%s`, path, d.Domain, reload)
+		return fmt.Sprintf(`add the rule "%s/{,**}" rwkl, to the profile %s%s`, appArmorSpecials.ReplaceAllString(path, `\$0`), d.Domain, reload)
 	case d.Module == AppArmor:
 		return "allow this access in the profile " + d.Domain + reload
 	case path != "":
-		return fmt.Sprintf("give the volume a type that %s may use: on every node, run semanage fcontext -a -t %s '%s(/.*)?' and then systemctl restart hanode on one node at a time",
-			d.Domain, cmp.Or(map[string]string{"postgresql_t": "postgresql_db_t"}[d.Domain], "TYPE"), path)
-	case d.Access == "name_bind":
-		return "assign the port to the program with semanage port -a on every node"
+		pattern := strings.NewReplacer(" ", `\s`, "'", `'\''`).Replace(regexp.QuoteMeta(path)) // semanage refuses spaces
+		return fmt.Sprintf("give the volume a type that %s may use: on every node, run semanage fcontext -a -t %s '%s(/.*)?'%s, and then systemctl restart hanode on one node at a time",
+			d.Domain, cmp.Or(usualTypes[d.Domain].data, "TYPE"), pattern, orModify)
+	case d.Access == "name_bind" && d.Port != 0:
+		protocol := "tcp"
+		if d.Class == "udp_socket" {
+			protocol = "udp"
+		}
+		return fmt.Sprintf("give the port a type that %s may use: on every node, run semanage port -a -t %s -p %s %d%s",
+			d.Domain, cmp.Or(usualTypes[d.Domain].port, "TYPE"), protocol, d.Port, orModify)
 	case d.Class == "file" || d.Class == "dir" || d.Class == "lnk_file":
 		return "run restorecon -v on the file; if its label stays the same, assign another type with semanage fcontext on every node"
 	}

@@ -153,7 +153,8 @@ func parseRecord(line string) (r record, ok bool) {
 	case r.name != "" && r.inode != "":
 		r.Object = fmt.Sprintf("%q, inode %s of %s", r.name, r.inode, r.dev)
 	case port != "":
-		r.Object = "port " + port
+		number, _ := strconv.ParseUint(port, 10, 16) // the kernel writes a number
+		r.Object, r.Port = "port "+port, uint16(number)
 	default:
 		r.Object = strings.TrimSpace(r.Class + " " + r.name)
 	}

@@ -71,7 +71,7 @@ func TestDenialsAreExplained(t *testing.T) {
 			now(deniedSearch, `name="/" dev="fuse" ino=1`, fmt.Sprint(`name="pg.conf" dev="sda1" ino=`, info.Sys().(*syscall.Stat_t).Ino))(b)
 		}}, warn, `on @DIR@/etc/pg.conf \(.*restorecon`},
 		"unknown inode": {steps{now(deniedSearch, `"/" dev="fuse"`, `"x" dev="sda1"`)}, warn, `on "x", inode 1 of sda1`},
-		"port":          {steps{now(deniedSearch, "search", "name_bind", `name="/" dev="fuse" ino=1`, "src=5433")}, warn, "name_bind on port 5433 .*semanage port"},
+		"port":          {steps{now(deniedSearch, "search", "name_bind", `name="/" dev="fuse" ino=1`, "src=5433")}, warn, "name_bind on port 5433 .*semanage port -a -t postgresql_port_t -p tcp 5433 "},
 		"permissive":    {steps{now(deniedGetattr, "permissive=0", "permissive=1"), down}, warn, "would have denied"},
 		"repeated":      {steps{logged(time.Minute, deniedGetattr, deniedGetattr)}, warn, "^[^;]*$"},
 		"rotated": {steps{now(deniedGetattr), func(b *bed) {
