@@ -383,6 +383,7 @@ func notRun(s *cluster.Spec) (refused, idle []spec.Problem) {
 
 // warningLine is a warning in one line of a plan.
 func warningLine(w spec.Problem) string {
+	w.What = strings.TrimSuffix(w.What, ".")
 	if w.Node == "" {
 		return fmt.Sprintf("%s: %s: %s", cmp.Or(w.Service, w.Where), w.What, w.Remedy)
 	}

@@ -67,3 +67,10 @@ func TestARefusalNamesEveryMissingService(t *testing.T) {
 		t.Error(e)
 	}
 }
+
+func TestAWarningInAPlanHasNoPeriodBeforeItsRemedy(t *testing.T) {
+	got := warningLine(spec.Problem{Service: "web", Node: "b", What: "the port is in use.", Remedy: "stop that program"})
+	if want := "web, on b: the port is in use: stop that program"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
