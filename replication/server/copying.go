@@ -23,7 +23,12 @@ type copying struct {
 	from  time.Time
 	base  []resync.Progress // done at that time
 	limit int64             // resync_rate since then
+
+	advancedAt time.Time // when the last byte or inode was processed
 }
+
+// stalledAfter is how long a resync can make no progress before its earlier speed predicts nothing, as when its source has died.
+const stalledAfter = 5 * time.Second
 
 func (c *copying) volumes() *resync.Volumes {
 	log := c.w.h.log
@@ -38,6 +43,9 @@ func (c *copying) volumes() *resync.Volumes {
 			scanEnded := false
 			if volume >= 1 && volume <= len(c.done) {
 				scanEnded = p.Walked && !c.done[volume-1].Walked && p.Bytes < p.BytesAll
+				if last := c.done[volume-1]; p.Bytes != last.Bytes || p.Inodes != last.Inodes {
+					c.advancedAt = time.Now()
+				}
 				c.done[volume-1] = p
 			}
 			if scanEnded || c.w.h.Facts().ResyncRate != c.limit {
@@ -118,7 +126,9 @@ func (c *copying) progress() *cluster.Resync {
 		recent[i] = p.Since(c.base[i])
 	}
 	out, speed := shown(c.from, c.done...), shown(c.from, recent...)
-	out.Rate, out.Left = speed.Rate, speed.Left
+	if out.Rate, out.Left = speed.Rate, speed.Left; time.Since(c.advancedAt) > stalledAfter {
+		out.Rate, out.Left = 0, 0
+	}
 	for _, p := range slices.Backward(c.done[min(1, len(c.done)):]) {
 		if p != (resync.Progress{}) {
 			break

@@ -9,7 +9,7 @@ import (
 
 func TestAResyncForecastsNoEndBeforeItsLastVolume(t *testing.T) {
 	half := resync.Progress{Bytes: 1, BytesAll: 2, Took: time.Second}
-	c := copying{done: make([]resync.Progress, 3), base: make([]resync.Progress, 3)}
+	c := copying{done: make([]resync.Progress, 3), base: make([]resync.Progress, 3), advancedAt: time.Now()}
 	for i := range c.done {
 		c.done[i] = half
 		if p := c.progress(); p.LaterVolumes != 2-i || (p.Left > 0) != (i == 2) {
@@ -30,6 +30,8 @@ func TestTheForecastOfAResyncMatchesItsSizeAndRate(t *testing.T) {
 		}
 		wantEqual(b, "many small files", afterOneSecond(2, false), 59*time.Second)
 		pass(time.Minute)
+		wantEqual(b, "without progress", afterOneSecond(2, false), 0)
+		wantEqual(b, "the rate without progress", a.copying.progress().Rate, 0)
 		afterOneSecond(2, true)
 		wantEqual(b, "after a long scan", afterOneSecond(4, true), 58*time.Second)
 	})
