@@ -152,7 +152,7 @@ func (o *office) rebuildsANode() {
 		must(o.T, os.RemoveAll(o.at(nodeB, dir)))
 	}
 	o.on(nodeB)
-	o.sees(nodeA, "hanode member replace b --yes", "token", siteWait)
+	o.token = tokenRE.FindString(o.sees(nodeA, "hanode member replace b --yes", "hn1-", siteWait))
 	o.types(nodeB, "hanode join --token TOKEN --name b --advertise 10.0.0.12 --unit && systemctl enable --now hanode")
 	o.protects("db")
 	o.followed()
