@@ -64,13 +64,14 @@ func (c *converter) database(s *service, r *resource) {
 	} else {
 		c.tell(p["pghost"], convert.Missing, "standbys connect to the nodes' own addresses. Make sure that listen_addresses includes them")
 	}
-	mode := cmp.Or(p.value("rep_mode"), "sync")
+	start = append(start, strings.Fields(options)...)
+	mode, datadir := cmp.Or(p.value("rep_mode"), "sync"), path.Clean(cmp.Or(p.value("datadir"), pgdata))
 	password := "/etc/hanode/" + s.name + "-replication.password"
 	r.name, s.processes[r] = s.label("process", "postgres"), true
 	s.write(r, fmt.Sprintf("replication {\nengine = \"postgres\"\ndata_directory = %s\npassword_file = %q\nmode = %q\nport = %d\n}\n\n"+
 		"process %q {\nstart = %s\nuser = %q\nstandby = \"hot\"\nstop_signal = \"INT\"\nstart_timeout = \"10m\"\n}\n\ncheck %q {\npostgres = %q\ntimeout = \"5s\"\n}",
-		convert.Quote(path.Clean(cmp.Or(p.value("datadir"), pgdata))), password, mode, port,
-		r.name, convert.QuoteList(append(start, strings.Fields(options)...)), user, s.label("check", "sql"), fmt.Sprintf("host=%s port=%d user=%s", socket, port, user)))
+		convert.Quote(datadir), password, mode, port,
+		r.name, convert.QuoteList(start), user, s.label("check", "sql"), fmt.Sprintf("host=%s port=%d user=%s", socket, port, user)))
 	how := "replication in service " + convert.Quote(s.name)
 	if r.agent == "pgsqlms" {
 		c.tell(r.element, convert.Otherwise, how+`, with mode = "sync". The CIB does not show whether commits waited for a standby. Write "async" if they should not`)
@@ -83,7 +84,21 @@ func (c *converter) database(s *service, r *resource) {
 	s.setup = append(s.setup, Step{"On every node of " + s.name + ", write the same new password to " + password + `. Add the line "host postgres,replication hanode_replication samenet scram-sha-256" ` +
 		"to pg_hba.conf, before any line that rejects replication. Remove primary_conninfo, synchronous_standby_names and the agent's include file from postgresql.conf.",
 		[]string{"install -D -m 600 /dev/null " + password, "editor " + password}},
-		Step{"On " + s.nodes[0].name + ", remove the file with which the agent marks a stopped primary as a standby.", []string{"rm -f " + shellWord(path.Join(cmp.Or(p.value("datadir"), pgdata), "standby.signal"))}})
+		Step{"On " + s.nodes[0].name + ", promote the database if the agent has demoted it before stopping it. hanode does not adopt a standby.",
+			[]string{promoteCommand(user, bin, pgdata, datadir, start[3:])}})
+}
+
+// promoteCommand returns a shell command that turns a stopped standby into a stopped primary, without admitting clients.
+// Removing standby.signal is not enough, because the control file also records the recovery.
+func promoteCommand(user, bin, pgdata, datadir string, options []string) string {
+	var serverOptions []string
+	for _, option := range options {
+		serverOptions = append(serverOptions, shellWord(option)) // pg_ctl passes them to a shell
+	}
+	serverOptions = append(serverOptions, "-c listen_addresses=")
+	control := "runuser -u " + user + " -- " + shellWord(path.Join(bin, "pg_ctl")) + " -t 3600 -D "
+	return fmt.Sprintf("[ ! -e %s ] || { %s%s -o %s start && %[2]s%[5]s promote && %[2]s%[5]s stop; }", shellWord(path.Join(datadir, "standby.signal")),
+		control, shellWord(pgdata), shellWord(strings.Join(serverOptions, " ")), shellWord(datadir))
 }
 
 // followsStandby converts a rule that places a service by the node attribute in which the agent pgsql publishes the state of a standby.
