@@ -24,6 +24,7 @@ import (
 // guests of its own cluster yet. So the link spreads to all nodes of both sites, also to later ones.
 const (
 	callUninvited = "link-uninvited" // does the asked node lack a certificate from the caller's site?
+	callUnlinked  = "link-unlinked"  // has it never had one, or deleted it?
 	callInvite    = "link-invite"
 	callGuests    = "link-guests" // which nodes of the caller's site have come as guests?
 	callRemove    = "link-remove"
@@ -43,7 +44,12 @@ func (s *Sites) answerLinks() {
 		s.joining.Lock()
 		defer s.joining.Unlock()
 		v := s.Visit(from.Site)
-		return v.Site == "" || v.Out, nil
+		return v.Site == "" || v.Out && len(v.RolledBack) == 0, nil // a new registration would end the protection from a rollback
+	})
+	Answer(s, callUnlinked, func(_ context.Context, from Caller, _ any) (bool, error) {
+		s.joining.Lock()
+		defer s.joining.Unlock()
+		return s.visitAt(from.Site) == nil, nil
 	})
 	Answer(s, callInvite, func(ctx context.Context, _ Caller, token string) (string, error) { return s.Join(ctx, token) })
 	Answer(s, callGuests, func(_ context.Context, from Caller, _ any) ([]string, error) { return s.arrived(from.Site), nil })
@@ -228,7 +234,12 @@ func (s *Sites) invite(ctx context.Context, v *visit, node string, previous *sta
 	ctx, cancel := context.WithTimeout(ctx, defaultCall)
 	defer cancel()
 	var uninvited bool
-	if err := v.call(ctx, node, callUninvited, nil, &uninvited); err != nil || !uninvited {
+	if previous != nil {
+		// A node whose certificate is merely unknown here may be evidence that this site was rolled back. Older versions lack this call.
+		if v.call(ctx, node, callUnlinked, nil, &uninvited) != nil || !uninvited {
+			return nil
+		}
+	} else if err := v.call(ctx, node, callUninvited, nil, &uninvited); err != nil || !uninvited {
 		return err
 	}
 	if v.id.Mutual && len(s.GuestsFrom(v.id.Site)) == 0 { // the link was ended meanwhile

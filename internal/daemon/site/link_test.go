@@ -67,6 +67,45 @@ func TestAFailedInvitationIsRepeatedAfterAPause(t *testing.T) {
 	}
 }
 
+// registerB adds a second node of paris, and returns a function that keeps it connected for a minute.
+func (n *testNode) registerB() (connect func()) {
+	id := cluster.NodeID{9}
+	token := valueOf(pki.ParseToken(n.token("paris")))
+	hash := pki.HashSecret(token.Secret[:])
+	n.apply(state.Command{GuestSet: &state.GuestSet{Guest: state.Guest{ID: id, Name: "b", Site: "paris"}, TokenHash: hash[:]}})
+	return func() {
+		for range 60 {
+			n.noteHeard(id)
+			pass(time.Second)
+		}
+	}
+}
+
+// A site that was restored from a snapshot refuses the certificate of a node that was rebuilt since then.
+func TestARefusedNodeKeepsItsEvidenceOfARollback(t *testing.T) {
+	withLink(t, func(t *testing.T, paris, lyon *testNode) {
+		connectB, v := lyon.registerB(), paris.visitAt("lyon")
+		v.end()
+		<-v.done
+		v.mu.Lock()
+		v.out = true
+		v.mu.Unlock()
+		connectB()
+		want(t, "a was registered again before it noticed the rollback", paris.visitAt("lyon") != v, false)
+
+		v.mu.Lock()
+		v.rollback.Services = []string{"db"}
+		v.mu.Unlock()
+		must(t, lyon.Remove(t.Context(), "paris", "a", "root", ""))
+		connectB()
+		want(t, "the protection of db", paris.RolledBack("db"), "lyon")
+
+		must(t, paris.AcceptRollback("db"))
+		connectB()
+		want(t, "connections", paris.Visit("lyon").Connected, "[x]")
+	})
+}
+
 func TestANodeWithoutItsCertificateIsLinkedAgain(t *testing.T) {
 	withLink(t, func(t *testing.T, paris, lyon *testNode) {
 		idOfA := func() cluster.NodeID { return lyon.m.Snapshot().State().GuestByName("a").ID }
@@ -81,15 +120,7 @@ func TestANodeWithoutItsCertificateIsLinkedAgain(t *testing.T) {
 		pass(time.Minute)
 		want(t, "the only node of paris", idOfA(), old)
 
-		token := valueOf(pki.ParseToken(lyon.token("paris")))
-		hash := pki.HashSecret(token.Secret[:])
-		lyon.apply(state.Command{GuestSet: &state.GuestSet{Guest: state.Guest{ID: cluster.NodeID{9}, Name: "b", Site: "paris"}, TokenHash: hash[:]}})
-		connectB := func() {
-			for range 60 {
-				lyon.noteHeard(cluster.NodeID{9})
-				pass(time.Second)
-			}
-		}
+		connectB := lyon.registerB()
 		connectB()
 		want(t, "a has a new identity", idOfA() != old, true)
 		want(t, "connections", paris.Visit("lyon").Connected, "[x]")
