@@ -59,9 +59,9 @@ func ofSiteService(f func(*api.SiteService) Result) func(*Subject) Result {
 }
 
 var siteChecks = []Check{
-	{"site.link", "The WAN link to each remote node works in both directions", "check routes and firewalls between the sites; see hanode site status", Monitored, linked, func(s *Subject) Result {
-		// The links are those of one node. The others report theirs through the alarm.
-		return worst(s.alarms(fail, alarm.SiteSilent), eachLink(func(_ *Subject, l *api.SiteLink) Result {
+	{"site.link", "This node's WAN link to each remote node works in both directions, and no node has lost the other site", "check routes and firewalls between the sites; see hanode site status", Monitored, linked, func(s *Subject) Result {
+		// The links are those of one node. The others raise an alarm only if they hear no remote node.
+		return worst(s.alarms(fail, alarm.SiteSilent), s.alarms(fail, alarm.SiteLost), eachLink(func(_ *Subject, l *api.SiteLink) Result {
 			return failIf(l.State != "connected", "%s at %s is not connected in both directions", l.Guest, l.Site)
 		})(s))
 	}},

@@ -394,6 +394,7 @@ func twoSites(b *bed) {
 var siteFaults = []fault{
 	planted("site.link", fail, func(b *bed) { b.f.Sites.Value.Links[0].State = "one-way" }, twoSites),
 	planted("site.link", fail, raised("site-silent", "lyon"), twoSites),
+	planted("site.link", fail, raised("site-lost", "lyon"), twoSites),
 	planted("site.version", warn, func(b *bed) { b.f.Sites.Value.Links[0].Version = "2" }, twoSites),
 	planted("site.clock", warn, func(b *bed) { b.f.Sites.Value.Links[0].Clock.OffsetMs = api.Ms(time.Minute) }, twoSites),
 	planted("site.owner", fail, func(b *bed) { b.f.Sites.Value.Services[0].Unheld = true }, twoSites),
