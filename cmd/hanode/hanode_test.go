@@ -449,7 +449,7 @@ func TestLeaveAsksAndWipesOnlyAfterwards(t *testing.T) {
 	if wiped != "" {
 		t.Fatal("wiped although it did not leave")
 	}
-	w.want(0, "a has left; "+w.dir+" is empty", "", "leave", "--wipe", "--yes", "--force", "--data", w.dir)
+	w.want(0, "a has left; "+w.dir+" was deleted", "", "leave", "--wipe", "--yes", "--force", "--data", w.dir)
 	if wiped != w.dir {
 		t.Fatalf("wiped %q", wiped)
 	}

@@ -95,7 +95,7 @@ func runLeave(ctx context.Context, e *env, o leaveOptions) error {
 				}
 				return nil, &api.Error{Code: api.CodeFailed, What: what, Why: err.Error(), Do: "fix the cause, run systemctl stop hanode, and repeat the command"}
 			}
-			out.Text += "; " + o.data + " is empty"
+			out.Text += "; " + o.data + " was deleted"
 			for _, l := range leftovers {
 				out.Problems = append(out.Problems, api.Diagnostic{Severity: "warning", Text: l})
 			}

@@ -61,7 +61,7 @@ func (n *newcomer) proves(ctx context.Context, e *env, b api.Backend, step func(
 	return e.Print(out, func(w io.Writer) {
 		fmt.Fprintf(w, "%s is now a %s of cluster %s; TCP and UDP work in both directions (%s)\n", out.Name, out.Role, out.Cluster, n.at)
 		if !out.Vote {
-			e.Say("the new member has no vote. Votes are assigned automatically, to an odd number of at least three members")
+			e.Say("the new member has no vote at present. Votes are assigned automatically, to an odd number of at least three members that have caught up")
 		}
 		e.Next(out.Next...)
 	})

@@ -16,6 +16,7 @@ import (
 	"github.com/hanode/hanode/internal/admin/ui"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/incident"
+	"github.com/hanode/hanode/internal/daemon/member"
 )
 
 // dataDir is the default state directory of a node.
@@ -162,6 +163,9 @@ func lastKnown(ctx context.Context, e *env, o statusOptions, cause error) error 
 	code := api.AsError(cause).Code
 	if code != api.CodeUnreachable && code != api.CodeTimeout {
 		return cause
+	}
+	if err := member.CheckRemoved(o.data); err != nil && !e.JSON { // scripts still get the last known state
+		return &api.Error{Code: api.CodeUnreachable, What: err.Error()}
 	}
 	s, err := api.LoadLastStatus(o.data, e.Now())
 	if err != nil {

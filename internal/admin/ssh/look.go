@@ -74,6 +74,7 @@ type Membership struct {
 	Cluster   string   `json:"cluster"`
 	Name      string   `json:"name"`
 	Role      string   `json:"role"`
+	NodeID    string   `json:"node_id"`
 	Advertise []string `json:"advertise"`
 }
 

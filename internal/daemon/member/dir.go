@@ -100,6 +100,9 @@ func CreateDir(path string, ident Identity, id *pki.Identity, ca *pki.Authority,
 
 // CheckFresh says whether a directory can become a new state directory.
 func CheckFresh(path string) error {
+	if err := CheckRemoved(path); err != nil {
+		return err
+	}
 	if b, err := os.ReadFile(filepath.Join(path, "identity.json")); err == nil {
 		var have Identity
 		if json.Unmarshal(b, &have) == nil && have.Name != "" {
@@ -308,9 +311,25 @@ func (d *Dir) WasRemoved() bool {
 	return err == nil
 }
 
-// removed tells a person whose member was taken out what leads on.
+// CheckRemoved returns ErrRemoved, with the steps to join again, if the member of a state directory has recorded its removal.
+func CheckRemoved(path string) error {
+	if d := (&Dir{Path: path}); d.WasRemoved() && ReadIdentity(path, &d.Identity) == nil {
+		return d.removed()
+	}
+	return nil
+}
+
 func (d *Dir) removed() error {
-	return fmt.Errorf("%s was %w, so this daemon is exiting. To rejoin, move %s away and join with a new token (hanode token create)", d.Identity.Name, ErrRemoved, d.Path)
+	return fmt.Errorf("%s was %w. To rejoin, run %s on it, and join with a new token (hanode token create)",
+		d.Identity.Name, ErrRemoved, WipeCommand(d.Identity.Role, d.Identity.Cluster))
+}
+
+// WipeCommand returns the shell command that deletes the keys and state of a former member.
+func WipeCommand(role, clusterName string) string {
+	if role == cluster.RoleWitness.String() {
+		return "systemctl stop hanode-witness && hanode-witness leave " + clusterName + " --wipe"
+	}
+	return "systemctl disable --now hanode && hanode leave --wipe"
 }
 
 // checkDigits is a small checksum (FNV-1a, 32 bits) against torn or flipped digits.

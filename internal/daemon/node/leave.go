@@ -30,6 +30,14 @@ func releaseUnits(ctx context.Context, dataDir string) error {
 	return releaseSlice(ctx, cgroup.NodeSlice(id.Name))
 }
 
+// releaseMachine unlocks the mount points and units of a removed node.
+func releaseMachine(ctx context.Context, o api.RunOptions) {
+	data.Farewell(o.DataDir, o.Log)
+	if err := releaseUnits(ctx, o.DataDir); err != nil && o.Log != nil {
+		o.Log.Warn("the managed units cannot be started on this machine yet", "do", "hanode leave --wipe", "err", err)
+	}
+}
+
 // Wipe waits until the daemon of a state directory has exited. It then unlocks the node's mount points and units, and deletes the directory.
 func Wipe(ctx context.Context, dataDir string) error {
 	for {

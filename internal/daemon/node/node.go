@@ -56,6 +56,8 @@ type Config struct {
 	NoTracker bool
 	// Output receives what the services' processes print; nil: the log.
 	Output func(service, process string, line []byte)
+	// AfterRemoval runs last on a removed node, while the locked state directory still keeps Wipe waiting. It may be nil.
+	AfterRemoval func()
 	// Simulation replaces the machine. It is nil in production.
 	Simulation *Simulation
 }
@@ -225,6 +227,9 @@ func (n *Node) close() {
 	}
 	if n.root != nil {
 		n.root.Close()
+	}
+	if n.cfg.AfterRemoval != nil && n.dir.WasRemoved() {
+		n.cfg.AfterRemoval()
 	}
 	n.dir.Close()
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/rt"
-	"github.com/hanode/hanode/internal/daemon/data"
 	"github.com/hanode/hanode/internal/daemon/disks"
 	"github.com/hanode/hanode/internal/daemon/inventory"
 	"github.com/hanode/hanode/internal/daemon/member"
@@ -67,16 +66,11 @@ func Run(ctx context.Context, o api.RunOptions) error {
 	case forked && o.Log != nil:
 		o.Log.Warn("recovery complete; this node is the only member of a new cluster")
 	}
-	n, err := New(Config{Health: o.Health, DataDir: o.DataDir, Socket: o.Socket, Group: o.Group, Version: o.Version.Version, Log: o.Log, Metrics: o.Metrics})
+	n, err := New(Config{Health: o.Health, DataDir: o.DataDir, Socket: o.Socket, Group: o.Group, Version: o.Version.Version, Log: o.Log, Metrics: o.Metrics,
+		AfterRemoval: func() { releaseMachine(context.WithoutCancel(ctx), o) }})
 	if err == nil {
 		if err = n.Run(ctx); err == nil && n.removal.Load() != nil {
 			err = *n.removal.Load()
-		}
-	}
-	if errors.Is(err, member.ErrRemoved) {
-		data.Farewell(o.DataDir, o.Log)
-		if err := releaseUnits(ctx, o.DataDir); err != nil && o.Log != nil {
-			o.Log.Warn("the managed units cannot be started on this machine yet", "do", "hanode leave --wipe", "err", err)
 		}
 	}
 	switch {

@@ -3,6 +3,7 @@ package node
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -14,6 +15,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/daemon/disks"
+	"github.com/hanode/hanode/internal/daemon/member"
 	"github.com/hanode/hanode/internal/test/nstest"
 	"github.com/hanode/hanode/internal/test/sysfault"
 )
@@ -92,7 +94,16 @@ func TestSetupRunNotifiesSystemdAndRefusesARemovedMember(t *testing.T) {
 
 	r.write(o.DataDir+"/removed", "")
 	r.write(o.DataDir+"/volumes/db.json", fmt.Sprintf(`{"mounts": [%q]}`, log.Name()))
+	var locked error
+	before := releaseSlice
+	defer func() { releaseSlice = before }()
+	releaseSlice = func(context.Context, string) error {
+		_, locked = member.OpenDir(o.DataDir)
+		return nil
+	}
 	wantRefusal(t, Run(ctx, o), api.CodeRefused, "To rejoin")
+	r.equal("Wipe waits until the units are released", errors.Is(locked, member.ErrDaemonRuns), true)
+	r.equal("join names the removal", errors.Is(member.CheckFresh(o.DataDir), member.ErrRemoved), true)
 	text, err := os.ReadFile(log.Name())
 	r.must(err)
 	r.equal("it raises an alarm without a cause", regexp.MustCompile("<nil>.* alarm=").Match(text), false)

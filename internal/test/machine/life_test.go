@@ -151,6 +151,11 @@ func TestLifeOfANodeThatLeaves(t *testing.T) {
 				if !strings.Contains(out, "/srv/.hanode-db") {
 					t.Error("leave does not name the replica")
 				}
+			} else {
+				const remedy = "systemctl disable --now hanode && hanode leave --wipe"
+				s.expect(s.b, "hanode status 2>&1 | grep -o 'b was removed from the cluster'", "b was removed from the cluster")
+				s.refused(s.a, "hanode node add b --ssh root@10.0.0.12", remedy)
+				s.follow("b#  "+remedy, "a#  hanode node add b --ssh root@10.0.0.12")
 			}
 			s.expect(s.w, fetchPage+"10.0.0.50", "hello")
 		})
