@@ -97,7 +97,7 @@ func (c *converter) diagnoseDRBD(r *resource) {
 	if cmp.Or(c.drbd.option(section, "fencing").Arg(1), "dont-care") == "dont-care" && cmp.Or(c.drbd.option(section, "quorum").Arg(1), "off") == "off" {
 		c.find(placeOf(section), risky, section.Arg(1)+" has neither a fencing policy nor quorum, so a replica that missed writes can become Primary", "set fencing with the crm-fence-peer handler, or enable quorum")
 	}
-	if s := c.drbd.option(section, "protocol"); strings.EqualFold(s.Arg(1), "A") {
+	if s := c.drbd.protocol(section); strings.EqualFold(s.Arg(1), "A") {
 		c.find(placeOf(s), risky, "with protocol A, an automatic failover loses acknowledged writes", "use protocol C within one site")
 	}
 	for _, name := range []string{"after-sb-0pri", "after-sb-1pri"} {

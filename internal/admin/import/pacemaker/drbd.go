@@ -201,6 +201,19 @@ func (c *converter) accountReplicas(r *resource, mayRun func(*node) bool) {
 	}
 }
 
+// protocol returns the statement that decides the mode of a resource. Its connections do if they all set a protocol and agree on the mode.
+func (d *drbdConfig) protocol(resource *drbd.Statement) *drbd.Statement {
+	var first *drbd.Statement
+	inherited := d.option(resource, "protocol")
+	for _, link := range slices.Concat(resource.Find("connection"), resource.Find("connection-mesh")) {
+		own := cmp.Or(link.Find("net", "protocol")...)
+		if first = cmp.Or(first, own); own == nil || modeOf(own) != modeOf(first) {
+			return inherited
+		}
+	}
+	return cmp.Or(first, inherited)
+}
+
 func modeOf(protocol *drbd.Statement) string {
 	if strings.EqualFold(protocol.Arg(1), "A") {
 		return "async"
@@ -211,24 +224,20 @@ func modeOf(protocol *drbd.Statement) string {
 // mode converts the protocol of a DRBD resource for one of its volumes.
 func (c *converter) mode(r *resource, volume string) string {
 	section := c.drbdSection(r)
-	protocol := c.drbd.option(section, "protocol")
+	protocol := c.drbd.protocol(section)
 	mode := modeOf(protocol)
-	switch f := (fate{convert.Carried, `mode = "sync"`}); strings.ToUpper(protocol.Arg(1)) {
-	case "A":
-		c.drbd.fates[protocol] = fate{convert.Otherwise, `mode = "async", in which a failover needs hanode force. Use "sync" for automatic failover`}
-	case "B":
-		c.drbd.fates[protocol] = fate{convert.Otherwise, f.how + ", in which a failover loses no acknowledged write"}
-	case "C":
-		c.drbd.fates[protocol] = f
-	default:
-		c.drbd.fates[protocol] = missing("the protocol must be A, B or C")
-	}
-	for _, own := range slices.Concat(section.Find("connection", "net", "protocol"), section.Find("connection-mesh", "net", "protocol")) {
-		c.drbd.fates[own] = fate{convert.Otherwise, "a volume has one mode for all of its replicas, which is " + mode + ". For a distant replica, write a remote block"}
-		if mode == "sync" && strings.EqualFold(own.Arg(1), "C") {
-			c.drbd.fates[own] = fate{convert.Carried, `mode = "sync"`}
-		} else if strings.EqualFold(own.Arg(1), protocol.Arg(1)) {
-			c.drbd.fates[own] = c.drbd.fates[protocol]
+	for _, p := range slices.Concat([]*drbd.Statement{protocol}, section.Find("connection", "net", "protocol"), section.Find("connection-mesh", "net", "protocol")) {
+		switch letter := strings.ToUpper(p.Arg(1)); {
+		case !oneOf(letter, "A B C"):
+			c.drbd.fates[p] = missing("the protocol must be A, B or C")
+		case modeOf(p) != mode:
+			c.drbd.fates[p] = fate{convert.Otherwise, "a volume has one mode for all of its replicas, which is " + mode + ". For a distant replica, write a remote block"}
+		case letter == "A":
+			c.drbd.fates[p] = fate{convert.Otherwise, `mode = "async", in which a failover needs hanode force. Use "sync" for automatic failover`}
+		case letter == "B":
+			c.drbd.fates[p] = fate{convert.Otherwise, `mode = "sync", in which a failover loses no acknowledged write`}
+		default:
+			c.drbd.fates[p] = fate{convert.Carried, `mode = "sync"`}
 		}
 	}
 	if section == nil {

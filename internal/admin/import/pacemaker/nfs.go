@@ -192,7 +192,7 @@ func (c *converter) nfs(s *service, r *resource) {
 	if fs := s.filesystemOf(home); exposed && fs.isVolume() {
 		home = "/var/lib/" + s.name + "-nfs-state"
 		v := &volume{name: s.label("volume", "nfs-state"), dir: home}
-		s.write(r, v.block(modeOf(c.drbd.option(c.drbdSection(fs.replica), "protocol"))))
+		s.write(r, v.block(modeOf(c.drbd.protocol(c.drbdSection(fs.replica)))))
 		c.tell(fs.element, convert.Otherwise, "all of it is exported, so the new "+v.String()+" keeps NFS-Ganesha's recovery records where clients cannot change them")
 	} else if exposed {
 		c.tell(fs.element, convert.Otherwise, "NFS-Ganesha keeps its recovery records inside an export, in "+home+"/.ganesha, where a client with root access can change them. To prevent that, export only subdirectories")
