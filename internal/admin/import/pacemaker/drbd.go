@@ -159,25 +159,44 @@ func (c *converter) findReplicas(s *service, r *resource) {
 	if !c.spend(len(all) * len(all)) {
 		return
 	}
-	remedy := func(pairs ...string) string {
-		return "--nodes " + strings.Join(pairs, ",") + ", where NODE is the host's name in Pacemaker (" + c.unames() + ")"
-	}
+	var unknown []*drbd.Statement
+	matched := map[*node]*drbd.Statement{}
 	for _, on := range hosts {
-		disks := slices.Concat(on.Find("disk"), on.Find("volume", "disk"))
-		if slices.ContainsFunc(disks, func(d *drbd.Statement) bool { return d.Arg(1) == "none" }) {
-			c.drbd.fates[on] = fate{convert.Otherwise, "a diskless host gets no replica, so the service cannot run there. It can be the witness"}
-			continue
-		}
-		c.drbd.fates[on] = missing("the host is not a node in the CIB, so it gets no replica. If Pacemaker has another name for it, add " + remedy(memberName(on.Arg(1), all)+"=NODE"))
-		pairs = append(pairs, memberName(on.Arg(1), all)+"=NODE")
+		diskless := slices.ContainsFunc(slices.Concat(on.Find("disk"), on.Find("volume", "disk")), func(d *drbd.Statement) bool { return d.Arg(1) == "none" })
+		var f fate
 		for _, host := range on.Words[1:] {
-			if n := cmp.Or(c.host(host, memberName(host, all)), c.hostAt(on)); n != nil {
-				r.replicas[n], c.drbd.fates[on] = true, fate{convert.Carried, "the service runs only on nodes that have the DRBD resource"}
+			switch n := cmp.Or(c.host(host, memberName(host, all)), c.hostAt(on)); {
+			case n == nil:
+			case matched[n] != nil && matched[n] != on:
+				f = missing("the DRBD hosts " + matched[n].Arg(1) + " and " + host + " both match the node " + n.uname +
+					". Correct --nodes, or remove the host that is not a cluster node from a copy of DRBD's file, and import again")
+				s.block(r.element, f.how)
+			default:
+				matched[n], f = on, cmp.Or(f, fate{convert.Carried, "the service runs only on nodes that have the DRBD resource"})
+				if !diskless {
+					r.replicas[n] = true
+				}
 			}
 		}
-		s.unknownHost = s.unknownHost || c.drbd.fates[on].kind == convert.Missing
+		if diskless {
+			f = fate{convert.Otherwise, "a diskless host gets no replica, so the service cannot run there. It can be the witness"}
+		} else if f.kind == "" {
+			unknown, s.unknownHost = append(unknown, on), true
+		}
+		c.drbd.fates[on] = f
 	}
-	if s.unknownHost && len(r.replicas) == 0 {
+	free := slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return matched[n] != nil })
+	remedy := func(pairs ...string) string {
+		return "--nodes " + strings.Join(pairs, ",") + ", where NODE is the host's name in Pacemaker (" + unamesOf(free) + ")"
+	}
+	for _, on := range unknown {
+		pair, advice := memberName(on.Arg(1), all)+"=NODE", "To keep the replica, join the host as a node, and add it to the service's nodes"
+		if pairs = append(pairs, pair); len(free) > 0 {
+			advice = "If Pacemaker has another name for it, add " + remedy(pair)
+		}
+		c.drbd.fates[on] = missing("the host is not a node in the CIB, so it gets no replica. " + advice)
+	}
+	if len(unknown) > 0 && len(free) > 0 && len(r.replicas) == 0 {
 		s.block(r.element, "no host of its DRBD resource has the name of a cluster node. Import again with "+remedy(pairs...))
 	}
 	for _, n := range c.nodes {

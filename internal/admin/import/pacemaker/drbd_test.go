@@ -1,6 +1,9 @@
 package pacemaker
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestTheModeFollowsTheProtocolOfTheConnections(t *testing.T) {
 	link := func(kind, protocol string) string { return kind + " { net { protocol " + protocol + "; } } " }
@@ -15,4 +18,24 @@ func TestTheModeFollowsTheProtocolOfTheConnections(t *testing.T) {
 		with("one distant replica", link("connection", "A")+link("connection", "C"), list("which is sync"), list(`mode = "async"`)),
 		with("a connection with the default", link("connection", "A")+"connection {}", list("which is sync"), list(`mode = "async"`)),
 	})
+}
+
+func TestANodeHasOneDRBDHost(t *testing.T) {
+	input := func(hosts string) Input {
+		return parse(t, document("", onVolume(data()), onDRBD, ""), "resource r0 { device /dev/drbd0; "+hosts+" }")
+	}
+	for _, hosts := range []string{"on a {} on b {} on x {}", "on x {} on a {} on b {}"} {
+		in := input(hosts)
+		if got := render(mustImport(t, in)); !strings.Contains(got, "--nodes x=NODE, where NODE is the host's name in Pacemaker (c)") {
+			t.Errorf("want only c as a choice in:\n%s", got)
+		}
+		in = input(hosts)
+		in.Names = map[string]string{"b": "x"}
+		if got := render(mustImport(t, in)); !strings.Contains(got, comment) || !strings.Contains(got, "both match the node b") {
+			t.Errorf("want a refusal in:\n%s", got)
+		}
+	}
+	if got := render(mustImport(t, input("on a {} on b {} on c { disk none; } on x {}"))); strings.Contains(got, "--nodes") || !strings.Contains(got, "not-carried on x") {
+		t.Errorf("want a lost replica and no choice in:\n%s", got)
+	}
 }

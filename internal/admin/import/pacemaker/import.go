@@ -201,7 +201,7 @@ func (c *converter) readNodes(given map[string]string) error {
 	}
 	for uname := range given {
 		if !slices.ContainsFunc(c.nodes, func(n *node) bool { return n.uname == uname || memberName(n.uname, unames) == uname }) {
-			return fmt.Errorf("it has no node named %s. Its nodes are %s", convert.Printable(uname), c.unames())
+			return fmt.Errorf("it has no node named %s. Its nodes are %s", convert.Printable(uname), unamesOf(c.nodes))
 		}
 	}
 	return nil
@@ -234,10 +234,10 @@ func (c *converter) node(uname string) *node {
 	return nil
 }
 
-// unames lists the names that the nodes have in Pacemaker.
-func (c *converter) unames() string {
+// unamesOf lists the names that nodes have in Pacemaker.
+func unamesOf(nodes []*node) string {
 	var list []string
-	for _, n := range c.nodes {
+	for _, n := range nodes {
 		list = append(list, n.uname)
 	}
 	return oneLine(strings.Join(list, ", "))
