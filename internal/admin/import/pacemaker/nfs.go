@@ -260,20 +260,15 @@ func (c *converter) exports(s *service, last *resource, config, refusal string) 
 		}
 		clients[dir] = append(clients[dir], blocks...)
 	}
-	if len(dirs) == 0 && why != "" {
-		return nil, "", why
-	} else if len(dirs) == 0 {
-		// A file system that only holds the kernel server's state is the last choice.
-		for _, fs := range ofKind(s.members, kindFilesystem) {
-			if !fs.isBindMount() && (home == "" || contains("/var/lib", home)) {
-				home = path.Clean(fs.params.value("directory"))
-			}
+	if len(dirs) == 0 {
+		for _, e := range c.exportTable {
+			e.users = slices.DeleteFunc(e.users, func(user *service) bool { return user == s })
 		}
-		if !exportPath.MatchString(home) {
-			return nil, "", "its service has no file system to export"
+		advice := ". Import again with the /etc/exports that lists them"
+		if len(c.exportTable) > 0 {
+			advice = ", because none of the given exports is on a file system of its service. Add its exports to a copy of /etc/exports, and import again"
 		}
-		dirs = []string{home}
-		s.block(last.element, "the import has found no export of "+last.id+", so "+config+" would admit no client. Import again with the /etc/exports that lists them")
+		return nil, "", cmp.Or(why, "the import has found no export of "+last.id+advice)
 	}
 	for i, dir := range dirs {
 		pseudo := dir

@@ -47,3 +47,12 @@ func TestDroppedExportOptionsAreReported(t *testing.T) {
 		{name: "the defaults", resources: onVolume(data(), exportfs("e", "/srv/data/a", "rw,sync,no_subtree_check")), constraints: onDRBD, want: list(" carried options"), not: list("Without")},
 	})
 }
+
+func TestAServerWithoutExportsIsNotConverted(t *testing.T) {
+	resources, invented := onVolume(data(), script("nfsd", "nfs-kernel-server")), list("EXPORT {", "nfs-state", "replaces the kernel's server", "has its own root")
+	requireMeanings(t, []meaning{
+		{name: "no table", resources: resources, constraints: onDRBD, want: list(comment, "not-carried primitive nfsd", "Import again with the /etc/exports"), not: invented},
+		{name: "a table of other directories", resources: resources, constraints: onDRBD, exports: "/opt/local h(rw)\n/opt h(fsid=0)",
+			want: list(comment, "not-carried primitive nfsd", "none of the given exports"), not: append(invented, "Import again with the /etc/exports")},
+	})
+}
