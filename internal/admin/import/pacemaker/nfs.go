@@ -245,6 +245,8 @@ func (c *converter) exports(s *service, last *resource, config, refusal string) 
 			e.refuse("its directory has characters that the import cannot write to " + config)
 		case fs == nil:
 			e.refuse("its directory is on no file system of its service")
+		case fs.why != "":
+			e.refuse("its file system " + fs.id + " was not converted")
 		case home != "" && home != path.Clean(fs.params.value("directory")):
 			e.refuse("one NFS-Ganesha keeps its file handles valid for only one volume. Move the exported directories into one")
 		}

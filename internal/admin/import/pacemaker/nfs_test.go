@@ -56,3 +56,11 @@ func TestAServerWithoutExportsIsNotConverted(t *testing.T) {
 			want: list(comment, "not-carried primitive nfsd", "none of the given exports"), not: append(invented, "Import again with the /etc/exports")},
 	})
 }
+
+func TestAnExportNeedsItsFileSystem(t *testing.T) {
+	server, want, not := ocf("nfsd", "heartbeat:nfsserver"), list("its file system fs was not converted", "not-carried primitive nfsd"), list("EXPORT {", "an export of", "an export in")
+	requireMeanings(t, []meaning{
+		{name: "an undefined device", resources: onVolume(data(), server), constraints: onDRBD, res: "resource r0 { device minor 7; }", exports: "/srv/data/a h(rw)", want: want, not: not},
+		{name: "a read-only mount", resources: onVolume(data("options=ro"), server, exportfs("e", "/srv/data/a", "ro")), constraints: onDRBD, want: want, not: not},
+	})
+}
