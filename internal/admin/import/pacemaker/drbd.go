@@ -73,6 +73,16 @@ func (d *drbdConfig) volumeAt(device string) drbdVolume {
 	return d.devices[device]
 }
 
+// lacks reports whether DRBD's files define the resource of a volume, but not the volume. A resource without volume sections has volume 0.
+func (d *drbdConfig) lacks(v drbdVolume) bool {
+	section := d.resources[v.resource]
+	volumes := slices.Concat(section.Find("volume"), section.Find("on", "volume"), section.Find("floating", "volume"))
+	if len(volumes) == 0 {
+		return section != nil && v.number != "0"
+	}
+	return !slices.ContainsFunc(volumes, func(s *drbd.Statement) bool { return s.Arg(1) == v.number })
+}
+
 // drbdName returns the parameter that names the DRBD resource.
 func (r *resource) drbdName() *element { return r.params["drbd_resource"] }
 
@@ -121,6 +131,8 @@ func (c *converter) accountVolumes(r *resource) {
 	switch n, _ := score(r.meta.value("promoted-max", "master-max")); {
 	case n > 1 && !r.usage.whole: // a virtual machine needs two primaries only during a live migration
 		r.refuse("hanode has one active node, and cannot replace DRBD in dual-primary mode")
+	case !r.usage.any() && section == nil && len(c.drbd.resources) > 0:
+		r.refuse("the given DRBD files have no resource " + r.drbdName().Get("value") + ". Add its file to the command line, or correct the exported CIB")
 	case !r.usage.any():
 		r.refuse("the import cannot link it to a file system, an iSCSI LUN or a virtual machine, so it cannot convert its data")
 	case len(section.Find("stacked-on-top-of")) > 0:

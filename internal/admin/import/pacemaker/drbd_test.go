@@ -39,3 +39,17 @@ func TestANodeHasOneDRBDHost(t *testing.T) {
 		t.Errorf("want a lost replica and no choice in:\n%s", got)
 	}
 }
+
+func TestWhatDRBDDoesNotDefineIsNamed(t *testing.T) {
+	on := func(volume string) string { return onVolume(data("device=/dev/drbd/by-res/r0" + volume)) }
+	const implicit = "resource r0 { device /dev/drbd0; }"
+	refused := list(comment, "define no volume 5 in the resource r0")
+	requireMeanings(t, []meaning{
+		{name: "one implicit volume", resources: on("/5"), constraints: onDRBD, res: implicit, want: refused, not: list("mount -o")},
+		{name: "two volumes", resources: on("/5"), constraints: onDRBD, res: twoVolumes, want: refused, not: list("mount -o")},
+		{name: "the implicit volume", resources: on("/0"), constraints: onDRBD, res: implicit, not: list(comment)},
+		{name: "a volume of a host", resources: on("/5"), constraints: onDRBD, res: "resource r0 { on a { volume 5 { device minor 1; } } }", not: list(comment)},
+		{name: "another resource", resources: onVolume(data()), constraints: onDRBD, res: "resource other { device /dev/drbd0; }",
+			want: list(comment, "not-carried primitive r: the given DRBD files have no resource r0")},
+	})
+}

@@ -38,9 +38,12 @@ func (c *converter) matchDevices() {
 	delete(byName, "")
 	for _, r := range c.primitives {
 		if v := c.drbd.volumeAt(r.device()); byName[v.resource] != nil && r.device() != "" && !r.everywhere() {
+			if c.join(byName[v.resource], r); !numberedDevice.MatchString(r.device()) && c.drbd.lacks(v) {
+				r.refuse("DRBD's files define no volume " + v.number + " in the resource " + v.resource + ". Correct the exported CIB or DRBD's file, and import again")
+				continue
+			}
 			r.replica = byName[v.resource]
 			r.replica.usage.named[v.number] = true
-			c.join(r.replica, r)
 		} else if v.resource != "" && r.device() != "" && !r.everywhere() {
 			r.refuse("its device belongs to the DRBD resource " + v.resource + ", which no resource in the CIB manages. Write a volume block, and copy the data yourself")
 		} else if len(replicas) == 1 && len(c.drbd.resources) == 0 && drbdDevice.MatchString(r.device()) && !r.everywhere() {
