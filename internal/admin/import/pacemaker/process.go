@@ -15,6 +15,10 @@ import (
 // defaultTimeout is Pacemaker's limit for an operation without a timeout.
 const defaultTimeout = 20 * time.Second
 
+// postgresWrapper is only a warning, because other distributions run the server in a unit of the same name.
+const postgresWrapper = "on Debian and Ubuntu, postgresql.service only starts other units, so hanode apply refuses it. " +
+	"There, change the resource in the exported CIB to the unit of the database, such as systemd:postgresql@15-main, and import again"
+
 func (c *converter) process(s *service, r *resource) {
 	var text string
 	f := fate{kind: convert.Carried}
@@ -29,6 +33,11 @@ func (c *converter) process(s *service, r *resource) {
 		}
 		if text = "systemd = " + convert.Quote(unit) + "\n"; r.class != "systemd" {
 			f = fate{convert.Otherwise, ", which runs the systemd unit of the same name. hanode apply refuses a unit that leaves no process running"}
+		}
+		if unit == "postgresql.service" && r.why == "" {
+			c.tell(r.element, convert.Otherwise, postgresWrapper)
+			s.preflight = []Step{{"Run this check on a node of " + s.name + ". It fails if the unit is unsuitable: " + postgresWrapper + ".",
+				[]string{"systemctl show -p Type " + unit + " | grep -vx Type=oneshot"}}}
 		}
 		for _, name := range keys(r.params) {
 			c.tell(r.params[name], convert.NotNeeded, "Pacemaker passes no parameters to a systemd unit")

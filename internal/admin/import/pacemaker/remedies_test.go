@@ -60,3 +60,16 @@ func TestAReasonIsTrueAndHasARemedy(t *testing.T) {
 		{name: "a ping of two hosts", resources: ping("192.0.2.1 192.0.2.2"), want: list("several hosts"), not: list("no rule bans")},
 	})
 }
+
+func TestThePostgreSQLUnitIsCheckedBeforeAnythingStops(t *testing.T) {
+	for _, db := range []string{script("db", "postgresql"), unit("postgresql")} {
+		r := mustImport(t, parse(t, document("", unit("first")+onVolume(data(), db), onDRBD, ""), ""))
+		if first := r.Steps[0]; !strings.Contains(first.What, "postgresql@15-main") || !strings.Contains(first.Commands[0], "Type=oneshot") {
+			t.Errorf("the first step is %v", first)
+		}
+	}
+	requireMeanings(t, []meaning{
+		{name: "the wrapper", resources: unit("postgresql"), want: list("otherwise primitive postgresql: on Debian")},
+		{name: "an instance", resources: unit("postgresql@15-main"), not: list("Debian", "oneshot")},
+	})
+}

@@ -41,6 +41,8 @@ type service struct {
 	edits   []Step   // of the copied files, before they are adopted
 	setup   []Step   // after it is stopped in Pacemaker
 
+	preflight []Step // before any service is stopped
+
 	targetCalls, lunCalls []string // of tgtadm
 
 	keys, body strings.Builder

@@ -45,7 +45,7 @@ func (c *converter) migrationSteps() {
 		if s.inSpec() {
 			steps := s.handover(prerequisites[s])
 			steps[0].What += alsoStops(s.members...)
-			c.steps = append(c.steps, slices.Concat(steps, s.initScriptSteps(), s.setup)...)
+			c.steps = slices.Concat(s.preflight, c.steps, steps, s.initScriptSteps(), s.setup)
 			if len(s.volumes)+len(ofKind(s.members, kindDatabase)) > 0 {
 				apply = append(apply, "hanode wait "+s.name+" --for protected")
 			}
@@ -54,7 +54,7 @@ func (c *converter) migrationSteps() {
 			if slices.ContainsFunc(s.members, func(r *resource) bool { return r.why != "" }) {
 				steps[0].What += " The steps neither copy nor set up the resources that were not converted."
 			}
-			c.later = append(c.later, slices.Concat(steps, s.initScriptSteps(), s.setup)...)
+			c.later = slices.Concat(s.preflight, c.later, steps, s.initScriptSteps(), s.setup)
 		}
 	}
 	if !slices.ContainsFunc(c.services, (*service).inSpec) {
