@@ -121,6 +121,7 @@ type usage struct {
 	named   map[string]bool // the volumes whose devices the CIB names
 	unnamed int             // the users whose volume is unknown
 	whole   bool            // all remaining volumes are copied to image files
+	volumes []string        // what replaces it in the spec
 }
 
 func (u *usage) any() bool { return len(u.named) > 0 || u.unnamed > 0 || u.whole }
@@ -274,7 +275,10 @@ func (c *converter) mode(r *resource, volume string) string {
 	if section == nil {
 		c.tell(r.element, convert.Otherwise, "its resource file was not given, so the import assumes protocol C, a disk on every node, and no volume that the CIB does not use")
 	} else {
-		c.drbd.fates[section] = fate{convert.Carried, volume + " of service " + convert.Quote(r.service.name)}
+		if !slices.Contains(r.usage.volumes, volume) {
+			r.usage.volumes = append(r.usage.volumes, volume)
+		}
+		c.drbd.fates[section] = fate{convert.Carried, strings.Join(r.usage.volumes, " and ") + " of service " + convert.Quote(r.service.name)}
 	}
 	if r.why != "" { // only its options are reported
 		delete(c.drbd.fates, section)

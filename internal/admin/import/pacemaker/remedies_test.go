@@ -73,3 +73,12 @@ func TestThePostgreSQLUnitIsCheckedBeforeAnythingStops(t *testing.T) {
 		{name: "an instance", resources: unit("postgresql@15-main"), not: list("Debian", "oneshot")},
 	})
 }
+
+func TestTheReportNamesWhatTheSpecHas(t *testing.T) {
+	second := ocf("fs2", "heartbeat:Filesystem", "device=/dev/drbd1", "directory=/srv/logs")
+	requireMeanings(t, []meaning{
+		{name: "failures that never expire", resources: unit("x", meta("migration-threshold=2")), want: list(`otherwise primitive x: within = "2592000s"`, "never expire")},
+		{name: "a failure-timeout", resources: unit("x", meta("migration-threshold=2", "failure-timeout=60")), not: list("never expire")},
+		{name: "two volumes", resources: onVolume(data(), second), constraints: onDRBD, res: twoVolumes, want: list(`resource r0: volume "data" and volume "logs" of service`)},
+	})
+}

@@ -412,6 +412,7 @@ func (c *converter) onFailure(s *service) {
 		within, _ := duration(strictest.meta.value("failure-timeout"))
 		if within == 0 {
 			within = longest
+			c.tell(strictest.element, convert.Otherwise, "within = "+convert.Duration(within)+where+", which is the maximum of 30 days. In Pacemaker, its failures never expire")
 		}
 		within = min(max(within, time.Second), longest)
 		c.tell(strictest.meta["failure-timeout"], convert.Otherwise, "within = "+convert.Duration(within)+where+". Each failure expires separately")
