@@ -32,11 +32,17 @@ var nfsParameters = byName(map[string]fate{
 var exportOptions = map[string][2]string{
 	"rw": {"Access_Type", "RW"}, "ro": {"Access_Type", "RO"}, "secure": {"PrivilegedPort", "true"}, "insecure": {"PrivilegedPort", "false"},
 	"root_squash": {"Squash", "Root_Squash"}, "no_root_squash": {"Squash", "No_Root_Squash"},
-	"sync": {}, "wdelay": {}, "no_wdelay": {}, "no_subtree_check": {}, "nohide": {}, "hide": {}, "mountpoint": {}, "mp": {},
-	"sec=sys": {}, "no_all_squash": {}, "all_squash": {}, "insecure_locks": {}, "no_auth_nlm": {}, "acl": {}, "no_acl": {},
-	"async":         {"", "a commit waits until the data is stored, so writes can be slower"},
-	"subtree_check": {"", "the server does not check that a file handle is below the exported directory"},
-	"crossmnt":      {"", "a file system that is mounted below the directory needs its own export"},
+	"sync": {}, "wdelay": {}, "no_subtree_check": {}, "hide": {}, "sec=sys": {}, "no_all_squash": {}, "all_squash": {}, "acl": {},
+	"mountpoint":     {"", "the server does not check that the directory is a mount point"},
+	"mp":             {"", "the server does not check that the directory is a mount point"},
+	"nohide":         {"", "nothing changes for NFSv4 clients, to which it does not apply"},
+	"no_acl":         {"", "the server may show ACLs to clients"},
+	"no_wdelay":      {"", "NFS-Ganesha decides when it writes"},
+	"insecure_locks": {"", "lock requests are authenticated like all other NFSv4 requests"},
+	"no_auth_nlm":    {"", "lock requests are authenticated like all other NFSv4 requests"},
+	"async":          {"", "a commit waits until the data is stored, so writes can be slower"},
+	"subtree_check":  {"", "the server does not check that a file handle is below the exported directory"},
+	"crossmnt":       {"", "a file system that is mounted below the directory needs its own export"},
 }
 
 // lostOptions returns a sentence for each option of an export whose effect is lost.
@@ -44,6 +50,8 @@ func (r *resource) lostOptions() (text string) {
 	for _, o := range mountOptions(r) {
 		if pair := exportOptions[o]; pair[0] == "" && pair[1] != "" {
 			text += ". Without " + o + ", " + pair[1]
+		} else if strings.HasPrefix(o, "fsid=") && !r.isRootExport() {
+			text += ". Without " + o + ", NFS-Ganesha identifies the export by its own ID"
 		}
 	}
 	return text

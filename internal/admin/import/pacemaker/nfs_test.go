@@ -64,3 +64,11 @@ func TestAnExportNeedsItsFileSystem(t *testing.T) {
 		{name: "a read-only mount", resources: onVolume(data("options=ro"), server, exportfs("e", "/srv/data/a", "ro")), constraints: onDRBD, want: want, not: not},
 	})
 }
+
+func TestEveryDroppedExportOptionIsNamed(t *testing.T) {
+	var cases []meaning
+	for _, o := range list("mountpoint", "mp", "nohide", "no_acl", "no_wdelay", "insecure_locks", "no_auth_nlm", "fsid=7") {
+		cases = append(cases, meaning{name: o, resources: onVolume(data(), exportfs("e", "/srv/data/a", "rw,"+o)), constraints: onDRBD, want: list("Without " + o + ", "), not: list(comment)})
+	}
+	requireMeanings(t, cases)
+}
