@@ -311,24 +311,28 @@ func (c *converter) reportDevice(d *device) {
 
 // fenceMode requires power fencing for what a lease cannot fence, and otherwise uses it as an addition.
 func (c *converter) fenceMode(s *service) {
-	unfenced := slices.IndexFunc(s.nodes, func(n *node) bool { return !c.fenced[n] })
+	unfenced := slices.DeleteFunc(slices.Clone(s.nodes), func(n *node) bool { return c.fenced[n] })
 	switch {
 	case s.needsFence != nil:
 		s.keys.WriteString("fence = \"required\"\n")
-		if unfenced < 0 || len(s.nodes) < 2 {
+		if len(unfenced) == 0 || len(s.nodes) < 2 {
 			return
 		}
+		lacking := "any of its nodes"
+		if len(unfenced) < len(s.nodes) {
+			lacking = "node " + strings.Join(names(unfenced), " or ")
+		}
 		for _, r := range s.needsFence {
-			why := "the effect of " + r.id + " can outlast its processes, which needs power fencing, and no fence device was converted for " + s.nodes[unfenced].name
+			why := "the effect of " + r.id + " can outlast its processes, which needs power fencing, and no fence device was converted for " + lacking
 			if r.kind == kindGuest {
 				why += ". To run the virtual machine without one, see hanode spec example vm"
 			} else if r.kind == kindProcess && r.class == "ocf" && !cluster.ClassifyAgent(r.provider+":"+r.agent, nil).Known {
-				why = "hanode does not know the agent of " + r.id + ", so it needs power fencing, and no fence device was converted for " + s.nodes[unfenced].name +
+				why = "hanode does not know the agent of " + r.id + ", so it needs power fencing, and no fence device was converted for " + lacking +
 					`. If the agent only starts processes, set effect = "processes". Remove fence when no resource needs it`
 			}
 			s.block(r.element, why)
 		}
-	case unfenced < 0 && len(s.nodes) > 1:
+	case len(unfenced) == 0 && len(s.nodes) > 1:
 		s.keys.WriteString("fence = \"try\"\n")
 		c.tell(s.origin.element, convert.Otherwise, `fence = "try": a lease fences this service, so it fails over even if the fence device does not answer. Write "required" to wait as Pacemaker does`)
 	}

@@ -57,7 +57,7 @@ func (c *converter) locations() {
 		}
 	}
 	for _, r := range c.primitives {
-		f := missing("no ping check replaces it, because no rule bans a node without connectivity. Add a check with ping")
+		f := missing("no ping check replaces it, because no rule bans exactly the nodes without connectivity in a form that the import converts. Add a check with ping")
 		if len(strings.Fields(r.params.value("host_list"))) > 1 {
 			f = missing("no ping check replaces it, because it has several hosts. Add a check with ping")
 		} else if r.checked {

@@ -101,7 +101,7 @@ func TestMeaning(t *testing.T) {
 			want: []string{"\n mode = \"async\"", "loses acknowledged writes", `'/srv/it'\''s/'`}, not: []string{"is not ordered", "is not colocated"}},
 		{name: "LVM on DRBD", resources: replica() + wrap("group", "g", ocf("vg", "heartbeat:LVM", "volgrpname=v"), mount("device=/dev/v/l")), constraints: onDRBD, want: []string{"\n volume ", "--wait ms vg"}, not: []string{comment}},
 		{name: "missing DRBD constraints", resources: replica() + mount("device=/dev/drbd/by-res/r0/0"), want: []string{"is not ordered", "is not colocated", "\n volume "}},
-		{name: "a shared disk without fencing", resources: mount("device=/dev/sdb", "fstype=xfs"), want: []string{comment, "no fence device was converted for a"}},
+		{name: "a shared disk without fencing", resources: mount("device=/dev/sdb", "fstype=xfs"), want: []string{comment, "no fence device was converted for any of its nodes"}},
 		{name: "a mount after an agent", resources: allFenced + wrap("group", "g", ocf("vg", "heartbeat:LVM-activate", "vgname=v"), mount("device=/dev/v/l", "fstype=xfs")),
 			want: []string{`ocf = "heartbeat:Filesystem"`, `fence = "required"`}, not: []string{comment}},
 		{name: "disabled fencing grants no power", property: "stonith-enabled=false", resources: allFenced + unit("x"), not: []string{"fence_device \"", "fence ="}},

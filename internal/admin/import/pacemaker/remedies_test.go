@@ -82,3 +82,14 @@ func TestTheReportNamesWhatTheSpecHas(t *testing.T) {
 		{name: "two volumes", resources: onVolume(data(), second), constraints: onDRBD, res: twoVolumes, want: list(`resource r0: volume "data" and volume "logs" of service`)},
 	})
 }
+
+func TestAReasonCoversTheWholeCause(t *testing.T) {
+	const banAll = `<rsc_location rsc="x"><rule score="-INFINITY"><expression attribute="pingd" operation="lt" value="200"/></rule></rsc_location>`
+	disk := data("device=/dev/sdb")
+	requireMeanings(t, []meaning{
+		{name: "a ping rule that bans every node", resources: unit("x") + wrap("clone", "k", ocf("p", "pacemaker:ping", "host_list=192.0.2.1", "multiplier=100")), constraints: banAll,
+			want: list("no rule bans exactly the nodes without connectivity")},
+		{name: "no fence device", resources: disk, want: list("no fence device was converted for any of its nodes")},
+		{name: "one fence device", resources: disk + stonith("f", "pcmk_host_list=b"), want: list("no fence device was converted for node a or c")},
+	})
+}
