@@ -83,6 +83,8 @@ func runImportPacemaker(ctx context.Context, e *env, files []string, o importOpt
 	r, err := untilCanceled(ctx, func() (*pacemaker.Result, error) { return pacemaker.Import(in) })
 	if ctx.Err() != nil {
 		return errImportInterrupted
+	} else if errors.Is(err, pacemaker.ErrNoNodes) {
+		return &api.Error{Code: api.CodeInvalid, What: "cannot import " + in.File, Why: err.Error(), Do: "name the nodes with --nodes a=HOST,b=HOST, where HOST is the name in Pacemaker, or " + exportCIB}
 	} else if err != nil {
 		return &api.Error{Code: api.CodeInvalid, What: "cannot import " + in.File, Why: err.Error(), Do: "check --nodes, or import a part of the resources if it is too large. If it is incomplete, " + exportCIB}
 	}

@@ -32,6 +32,7 @@ func TestImportPacemaker(t *testing.T) {
 	w.want(2, "", "line 1: this section is not closed", "import", "pacemaker", f[0], f[4])
 	w.want(2, "", "is not a CIB", "import", "pacemaker", f[5])
 	w.want(2, "", "no node named c", "import", "pacemaker", "--nodes", "b=c", f[0])
+	w.want(2, "", "name the nodes with --nodes", "import", "pacemaker", w.keepalivedFiles("empty.xml", "<configuration/>")[0])
 	table := w.keepalivedFiles("exports", "/srv/other 192.0.2.0/24(rw)\n")
 	w.want(1, `service "website"`, "/srv/other 192.0.2.0/24", "import", "pacemaker", f[0], f[1], table[0])
 	c := w.keepalivedFiles("saved.txt", "\ufefftotem {\r\n\ttoken: 5000\r\n\ttoken_coefficient: 0\r\n}\r\n", "corosync.conf", "")

@@ -1,6 +1,7 @@
 package pacemaker
 
 import (
+	"errors"
 	"strings"
 	"testing"
 )
@@ -52,4 +53,26 @@ func TestWhatDRBDDoesNotDefineIsNamed(t *testing.T) {
 		{name: "another resource", resources: onVolume(data()), constraints: onDRBD, res: "resource other { device /dev/drbd0; }",
 			want: list(comment, "not-carried primitive r: the given DRBD files have no resource r0")},
 	})
+}
+
+func TestDRBDNamesTheNodesIfTheConfigurationDoesNot(t *testing.T) {
+	const res = "resource r0 { device /dev/drbd0; on n2.example.org {} on n1.example.org {} } resource r1 { on n1.example.org {} }"
+	input := func(constraints, res string) Input {
+		return parse(t, "<configuration><resources>"+onVolume(data())+"</resources><constraints>"+onDRBD+constraints+"</constraints></configuration>", res)
+	}
+	got := render(mustImport(t, input(location("g", "n1.example.org", "5"), res)))
+	if !strings.Contains(got, `["n1", "n2"]`) || !strings.Contains(got, "assumes that the hosts in DRBD's files") {
+		t.Errorf("want DRBD's hosts as a reported assumption in:\n%s", got)
+	}
+	in := input("", res)
+	in.Names = map[string]string{"n1.example.org": "a", "n2.example.org": "b"}
+	if got := render(mustImport(t, in)); !strings.Contains(got, `["a", "b"]`) || strings.Contains(got, "assumes that the hosts") {
+		t.Errorf("want the nodes of --nodes in:\n%s", got)
+	}
+	const rule = `<rsc_location rsc="g"><rule score="-INFINITY"><expression attribute="#uname" operation="eq" value="n1"/></rule></rsc_location>`
+	for name, in := range map[string]Input{"no hosts": input("", ""), "a ban of another name": input(location("g", "n1", "-INFINITY"), res), "a rule with another name": input(rule, res)} {
+		if _, err := Import(in); !errors.Is(err, ErrNoNodes) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/hanode/hanode/internal/admin/import/corosync"
 	"github.com/hanode/hanode/internal/admin/import/drbd"
 	"github.com/hanode/hanode/internal/admin/import/exports"
+	"github.com/hanode/hanode/internal/admin/import/keepalived"
 	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
@@ -97,7 +98,7 @@ func Import(in Input) (*Result, error) {
 		}
 		return true
 	})
-	if err := c.readNodes(in.Names); err != nil {
+	if err := c.readNodes(in.Names, in.DRBD); err != nil {
 		return nil, err
 	}
 	c.properties = c.options("cluster_property_set", c.config.Child("crm_config"))
@@ -163,10 +164,48 @@ func (c *converter) spend(n int) bool {
 	return c.work <= maxWork
 }
 
-func (c *converter) readNodes(given map[string]string) error {
+// ErrNoNodes means that only Input.Names or a complete CIB can supply the nodes.
+var ErrNoNodes = errors.New("it lists no cluster nodes")
+
+// drbdHosts returns the hosts in DRBD's files as a substitute for the list of nodes. It fails if a constraint has another name for a node,
+// because that constraint would lose its effect.
+func (c *converter) drbdHosts(all []*drbd.Statement) (hosts []string, err error) {
+	known := map[string]bool{}
+	for _, on := range (&drbd.Statement{Block: all}).Find("resource", "on") {
+		for _, host := range on.Words[1:] {
+			if key := strings.ToLower(host); !known[key] && len(hosts) < cluster.MaxMembers { // readNodes refuses that many
+				known[key], hosts = true, append(hosts, host)
+			}
+		}
+	}
+	c.config.Walk(func(e *element) bool {
+		var name string
+		if e.Name == "rsc_location" {
+			name = e.Get("node")
+		} else if e.Name == "expression" && e.Get("attribute") == "#uname" {
+			name = e.Get("value")
+		}
+		if name != "" && len(hosts) > 0 && !known[strings.ToLower(name)] {
+			err = fmt.Errorf("%w, and it refers to the node %s, which is not a host in DRBD's files", ErrNoNodes, convert.Printable(name))
+		}
+		return err == nil
+	})
+	return hosts, err
+}
+
+func (c *converter) readNodes(given map[string]string, files []*drbd.Statement) (err error) {
 	listed := c.config.Child("nodes").All("node")
-	if len(listed) == 0 { // the commands that set up a cluster do not name its nodes
-		for _, uname := range keys(given) {
+	isRemote := func(e *element) bool { return oneOf(e.Get("type"), "remote ping") }
+	if !slices.ContainsFunc(listed, func(e *element) bool { return !isRemote(e) }) { // the commands that set up a cluster do not name its nodes
+		hosts := keys(given)
+		if len(hosts) == 0 {
+			if hosts, err = c.drbdHosts(files); err != nil {
+				return err
+			}
+			c.add(keepalived.Place{File: c.file, Line: 1}, convert.Otherwise, "cluster nodes", "the configuration lists none, so the import assumes that the hosts in DRBD's files are the nodes ("+
+				strings.Join(hosts, ", ")+"). If the cluster has other nodes, name all of them with --nodes a=HOST,b=HOST")
+		}
+		for _, uname := range hosts {
 			listed = append(listed, &element{Name: "node", Line: 1, Attrs: []cib.Attr{{Name: "uname", Value: uname}}})
 		}
 	}
@@ -176,7 +215,7 @@ func (c *converter) readNodes(given map[string]string) error {
 	}
 	for _, e := range listed {
 		uname := e.Get("uname")
-		if kind := e.Get("type"); kind == "remote" || kind == "ping" {
+		if isRemote(e) {
 			c.tellAll(e, convert.Missing, "hanode has no equivalent of Pacemaker Remote or quorum-only nodes. Join the machine as a node or witness")
 			continue
 		}
@@ -197,7 +236,7 @@ func (c *converter) readNodes(given map[string]string) error {
 		c.tell(e, convert.Carried, "node "+convert.Quote(n.name))
 	}
 	if len(c.nodes) == 0 {
-		return errors.New("it lists no cluster nodes. Name them with --nodes a=HOST,b=HOST")
+		return ErrNoNodes
 	}
 	for uname := range given {
 		if !slices.ContainsFunc(c.nodes, func(n *node) bool { return n.uname == uname || memberName(n.uname, unames) == uname }) {

@@ -1,6 +1,7 @@
 package pacemaker
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -126,7 +127,7 @@ func TestSettingsWithoutACounterpart(t *testing.T) {
 
 func TestNodesCanComeFromTheCommandLine(t *testing.T) {
 	in := parse(t, "<configuration><resources>"+unit("x")+"</resources><constraints>"+location("x", "db2", "5")+"</constraints></configuration>", "")
-	if _, err := Import(in); err == nil || !strings.Contains(err.Error(), "--nodes") {
+	if _, err := Import(in); !errors.Is(err, ErrNoNodes) {
 		t.Errorf("got %v", err)
 	}
 	in.Names = map[string]string{"db1": "a", "db2": "b"}
