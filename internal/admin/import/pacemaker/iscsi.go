@@ -153,6 +153,8 @@ func (c *converter) lun(s *service, r, target *resource, tid int, word func(name
 		r.refuse("only disks are converted")
 	case r.replica == nil && !s.filesystemOf(r.device()).isVolume():
 		r.refuse("its path is not on DRBD, although another LUN of its service is")
+	case r.replica == nil && s.filesystemOf(r.device()).why != "":
+		r.refuse("its file system " + s.filesystemOf(r.device()).id + " was not converted")
 	}
 	if r.why != "" {
 		return nil

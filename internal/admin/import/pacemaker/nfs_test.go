@@ -72,3 +72,9 @@ func TestEveryDroppedExportOptionIsNamed(t *testing.T) {
 	}
 	requireMeanings(t, cases)
 }
+
+func TestALUNNeedsItsFileSystem(t *testing.T) {
+	lun := ocf("l", "heartbeat:iSCSILogicalUnit", "target_iqn=iqn.t", "lun=1", "path=/srv/data/l.img")
+	requireMeanings(t, []meaning{{name: "a read-only mount", resources: onVolume(data("options=ro"), ocf("t", "heartbeat:iSCSITarget", "iqn=iqn.t"), lun), constraints: onDRBD,
+		want: list("not-carried primitive l: its file system fs was not converted"), not: list("l.img")}})
+}
