@@ -46,15 +46,15 @@ var exportOptions = map[string][2]string{
 }
 
 // lostOptions returns a sentence for each option of an export whose effect is lost.
-func (r *resource) lostOptions() (text string) {
+func (r *resource) lostOptions() (lost []string) {
 	for _, o := range mountOptions(r) {
 		if pair := exportOptions[o]; pair[0] == "" && pair[1] != "" {
-			text += ". Without " + o + ", " + pair[1]
+			lost = append(lost, "Without "+o+", "+pair[1])
 		} else if strings.HasPrefix(o, "fsid=") && !r.isRootExport() {
-			text += ". Without " + o + ", NFS-Ganesha identifies the export by its own ID"
+			lost = append(lost, "Without "+o+", NFS-Ganesha identifies the export by its own ID")
 		}
 	}
-	return text
+	return lost
 }
 
 func (r *resource) isRootExport() bool {
@@ -80,16 +80,20 @@ func (c *converter) readExportTable(entries []exports.Entry) {
 
 func (c *converter) reportExportTable() {
 	for _, e := range c.exportTable {
+		var lost []string
 		f := missing("its directory is on no file system of a service with NFS-Ganesha, so it is no longer exported")
 		switch i := slices.IndexFunc(e.users, func(s *service) bool { return s.filesystemOf(e.Directory) != nil }); {
 		case e.why != "":
 			f = missing(e.why)
 		case i >= 0:
-			f = fate{convert.Otherwise, "an export of NFS-Ganesha in service " + convert.Quote(e.users[i].name) + strings.TrimSuffix(". "+e.mountPath, ". ") + e.lostOptions()}
+			f = fate{convert.Otherwise, "an export of NFS-Ganesha in service " + convert.Quote(e.users[i].name) + strings.TrimSuffix(". "+e.mountPath, ". ")}
+			lost = e.lostOptions()
 		case len(e.users) > 0:
 			f = ganeshaHasARoot
 		}
-		c.add(keepalived.Place{File: e.File, Line: e.Entry.Line}, f.kind, e.Directory+" "+e.Client, f.how)
+		for _, how := range append([]string{f.how}, lost...) {
+			c.add(keepalived.Place{File: e.File, Line: e.Entry.Line}, f.kind, e.Directory+" "+e.Client, how)
+		}
 	}
 }
 
@@ -182,9 +186,10 @@ func (c *converter) nfs(s *service, r *resource) {
 		}
 		if m.kind == kindExport {
 			c.carry(m, "an export in "+config, "directory", "clientspec")
-			if lost := m.lostOptions(); lost != "" {
-				c.tell(m.params["options"], convert.Otherwise, "an export in "+config+lost)
-			} else {
+			for _, lost := range m.lostOptions() {
+				c.tell(m.params["options"], convert.Otherwise, "an export in "+config+". "+lost)
+			}
+			if len(m.lostOptions()) == 0 {
 				c.carry(m, "an export in "+config, "options")
 			}
 		}

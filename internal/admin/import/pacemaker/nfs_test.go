@@ -70,7 +70,8 @@ func TestEveryDroppedExportOptionIsNamed(t *testing.T) {
 	for _, o := range list("mountpoint", "mp", "nohide", "no_acl", "no_wdelay", "insecure_locks", "no_auth_nlm", "fsid=7") {
 		cases = append(cases, meaning{name: o, resources: onVolume(data(), exportfs("e", "/srv/data/a", "rw,"+o)), constraints: onDRBD, want: list("Without " + o + ", "), not: list(comment)})
 	}
-	requireMeanings(t, cases)
+	requireMeanings(t, append(cases, meaning{name: "more than fit on a line", resources: onVolume(data(), script("nfsd", "nfs-kernel-server")), constraints: onDRBD,
+		exports: "/srv/data h(fsid=0,async,subtree_check,crossmnt,mountpoint,nohide,no_acl,no_wdelay,insecure_locks)", want: list("Without insecure_locks")}))
 }
 
 func TestALUNNeedsItsFileSystem(t *testing.T) {
