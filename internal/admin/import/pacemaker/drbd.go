@@ -73,6 +73,16 @@ func (d *drbdConfig) volumeAt(device string) drbdVolume {
 	return d.devices[device]
 }
 
+// lacks reports whether DRBD's files define the resource of a volume, but not the volume. A resource without volume sections has volume 0.
+func (d *drbdConfig) lacks(v drbdVolume) bool {
+	section := d.resources[v.resource]
+	volumes := slices.Concat(section.Find("volume"), section.Find("on", "volume"), section.Find("floating", "volume"))
+	if len(volumes) == 0 {
+		return section != nil && v.number != "0"
+	}
+	return !slices.ContainsFunc(volumes, func(s *drbd.Statement) bool { return s.Arg(1) == v.number })
+}
+
 // drbdName returns the parameter that names the DRBD resource.
 func (r *resource) drbdName() *element { return r.params["drbd_resource"] }
 
@@ -111,6 +121,7 @@ type usage struct {
 	named   map[string]bool // the volumes whose devices the CIB names
 	unnamed int             // the users whose volume is unknown
 	whole   bool            // all remaining volumes are copied to image files
+	volumes []string        // what replaces it in the spec
 }
 
 func (u *usage) any() bool { return len(u.named) > 0 || u.unnamed > 0 || u.whole }
@@ -121,6 +132,8 @@ func (c *converter) accountVolumes(r *resource) {
 	switch n, _ := score(r.meta.value("promoted-max", "master-max")); {
 	case n > 1 && !r.usage.whole: // a virtual machine needs two primaries only during a live migration
 		r.refuse("hanode has one active node, and cannot replace DRBD in dual-primary mode")
+	case !r.usage.any() && section == nil && len(c.drbd.resources) > 0:
+		r.refuse("the given DRBD files have no resource " + r.drbdName().Get("value") + ". Add its file to the command line, or correct the exported CIB")
 	case !r.usage.any():
 		r.refuse("the import cannot link it to a file system, an iSCSI LUN or a virtual machine, so it cannot convert its data")
 	case len(section.Find("stacked-on-top-of")) > 0:
@@ -159,25 +172,44 @@ func (c *converter) findReplicas(s *service, r *resource) {
 	if !c.spend(len(all) * len(all)) {
 		return
 	}
-	remedy := func(pairs ...string) string {
-		return "--nodes " + strings.Join(pairs, ",") + ", where NODE is the host's name in Pacemaker (" + c.unames() + ")"
-	}
+	var unknown []*drbd.Statement
+	matched := map[*node]*drbd.Statement{}
 	for _, on := range hosts {
-		disks := slices.Concat(on.Find("disk"), on.Find("volume", "disk"))
-		if slices.ContainsFunc(disks, func(d *drbd.Statement) bool { return d.Arg(1) == "none" }) {
-			c.drbd.fates[on] = fate{convert.Otherwise, "a diskless host gets no replica, so the service cannot run there. It can be the witness"}
-			continue
-		}
-		c.drbd.fates[on] = missing("the host is not a node in the CIB, so it gets no replica. If Pacemaker has another name for it, add " + remedy(memberName(on.Arg(1), all)+"=NODE"))
-		pairs = append(pairs, memberName(on.Arg(1), all)+"=NODE")
+		diskless := slices.ContainsFunc(slices.Concat(on.Find("disk"), on.Find("volume", "disk")), func(d *drbd.Statement) bool { return d.Arg(1) == "none" })
+		var f fate
 		for _, host := range on.Words[1:] {
-			if n := cmp.Or(c.host(host, memberName(host, all)), c.hostAt(on)); n != nil {
-				r.replicas[n], c.drbd.fates[on] = true, fate{convert.Carried, "the service runs only on nodes that have the DRBD resource"}
+			switch n := cmp.Or(c.host(host, memberName(host, all)), c.hostAt(on)); {
+			case n == nil:
+			case matched[n] != nil && matched[n] != on:
+				f = missing("the DRBD hosts " + matched[n].Arg(1) + " and " + host + " both match the node " + n.uname +
+					". Correct --nodes, or remove the host that is not a cluster node from a copy of DRBD's file, and import again")
+				s.block(r.element, f.how)
+			default:
+				matched[n], f = on, cmp.Or(f, fate{convert.Carried, "the service runs only on nodes that have the DRBD resource"})
+				if !diskless {
+					r.replicas[n] = true
+				}
 			}
 		}
-		s.unknownHost = s.unknownHost || c.drbd.fates[on].kind == convert.Missing
+		if diskless {
+			f = fate{convert.Otherwise, "a diskless host gets no replica, so the service cannot run there. It can be the witness"}
+		} else if f.kind == "" {
+			unknown, s.unknownHost = append(unknown, on), true
+		}
+		c.drbd.fates[on] = f
 	}
-	if s.unknownHost && len(r.replicas) == 0 {
+	free := slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return matched[n] != nil })
+	remedy := func(pairs ...string) string {
+		return "--nodes " + strings.Join(pairs, ",") + ", where NODE is the host's name in Pacemaker (" + unamesOf(free) + ")"
+	}
+	for _, on := range unknown {
+		pair, advice := memberName(on.Arg(1), all)+"=NODE", "To keep the replica, join the host as a node, and add it to the service's nodes"
+		if pairs = append(pairs, pair); len(free) > 0 {
+			advice = "If Pacemaker has another name for it, add " + remedy(pair)
+		}
+		c.drbd.fates[on] = missing("the host is not a node in the CIB, so it gets no replica. " + advice)
+	}
+	if len(unknown) > 0 && len(free) > 0 && len(r.replicas) == 0 {
 		s.block(r.element, "no host of its DRBD resource has the name of a cluster node. Import again with "+remedy(pairs...))
 	}
 	for _, n := range c.nodes {
@@ -201,6 +233,19 @@ func (c *converter) accountReplicas(r *resource, mayRun func(*node) bool) {
 	}
 }
 
+// protocol returns the statement that decides the mode of a resource. Its connections do if they all set a protocol and agree on the mode.
+func (d *drbdConfig) protocol(resource *drbd.Statement) *drbd.Statement {
+	var first *drbd.Statement
+	inherited := d.option(resource, "protocol")
+	for _, link := range slices.Concat(resource.Find("connection"), resource.Find("connection-mesh")) {
+		own := cmp.Or(link.Find("net", "protocol")...)
+		if first = cmp.Or(first, own); own == nil || modeOf(own) != modeOf(first) {
+			return inherited
+		}
+	}
+	return cmp.Or(first, inherited)
+}
+
 func modeOf(protocol *drbd.Statement) string {
 	if strings.EqualFold(protocol.Arg(1), "A") {
 		return "async"
@@ -211,30 +256,29 @@ func modeOf(protocol *drbd.Statement) string {
 // mode converts the protocol of a DRBD resource for one of its volumes.
 func (c *converter) mode(r *resource, volume string) string {
 	section := c.drbdSection(r)
-	protocol := c.drbd.option(section, "protocol")
+	protocol := c.drbd.protocol(section)
 	mode := modeOf(protocol)
-	switch f := (fate{convert.Carried, `mode = "sync"`}); strings.ToUpper(protocol.Arg(1)) {
-	case "A":
-		c.drbd.fates[protocol] = fate{convert.Otherwise, `mode = "async", in which a failover needs hanode force. Use "sync" for automatic failover`}
-	case "B":
-		c.drbd.fates[protocol] = fate{convert.Otherwise, f.how + ", in which a failover loses no acknowledged write"}
-	case "C":
-		c.drbd.fates[protocol] = f
-	default:
-		c.drbd.fates[protocol] = missing("the protocol must be A, B or C")
-	}
-	for _, own := range slices.Concat(section.Find("connection", "net", "protocol"), section.Find("connection-mesh", "net", "protocol")) {
-		c.drbd.fates[own] = fate{convert.Otherwise, "a volume has one mode for all of its replicas, which is " + mode + ". For a distant replica, write a remote block"}
-		if mode == "sync" && strings.EqualFold(own.Arg(1), "C") {
-			c.drbd.fates[own] = fate{convert.Carried, `mode = "sync"`}
-		} else if strings.EqualFold(own.Arg(1), protocol.Arg(1)) {
-			c.drbd.fates[own] = c.drbd.fates[protocol]
+	for _, p := range slices.Concat([]*drbd.Statement{protocol}, section.Find("connection", "net", "protocol"), section.Find("connection-mesh", "net", "protocol")) {
+		switch letter := strings.ToUpper(p.Arg(1)); {
+		case !oneOf(letter, "A B C"):
+			c.drbd.fates[p] = missing("the protocol must be A, B or C")
+		case modeOf(p) != mode:
+			c.drbd.fates[p] = fate{convert.Otherwise, "a volume has one mode for all of its replicas, which is " + mode + ". For a distant replica, write a remote block"}
+		case letter == "A":
+			c.drbd.fates[p] = fate{convert.Otherwise, `mode = "async", in which a failover needs hanode force. Use "sync" for automatic failover`}
+		case letter == "B":
+			c.drbd.fates[p] = fate{convert.Otherwise, `mode = "sync", in which a failover loses no acknowledged write`}
+		default:
+			c.drbd.fates[p] = fate{convert.Carried, `mode = "sync"`}
 		}
 	}
 	if section == nil {
 		c.tell(r.element, convert.Otherwise, "its resource file was not given, so the import assumes protocol C, a disk on every node, and no volume that the CIB does not use")
 	} else {
-		c.drbd.fates[section] = fate{convert.Carried, volume + " of service " + convert.Quote(r.service.name)}
+		if !slices.Contains(r.usage.volumes, volume) {
+			r.usage.volumes = append(r.usage.volumes, volume)
+		}
+		c.drbd.fates[section] = fate{convert.Carried, strings.Join(r.usage.volumes, " and ") + " of service " + convert.Quote(r.service.name)}
 	}
 	if r.why != "" { // only its options are reported
 		delete(c.drbd.fates, section)

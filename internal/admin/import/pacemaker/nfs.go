@@ -32,21 +32,29 @@ var nfsParameters = byName(map[string]fate{
 var exportOptions = map[string][2]string{
 	"rw": {"Access_Type", "RW"}, "ro": {"Access_Type", "RO"}, "secure": {"PrivilegedPort", "true"}, "insecure": {"PrivilegedPort", "false"},
 	"root_squash": {"Squash", "Root_Squash"}, "no_root_squash": {"Squash", "No_Root_Squash"},
-	"sync": {}, "wdelay": {}, "no_wdelay": {}, "no_subtree_check": {}, "nohide": {}, "hide": {}, "mountpoint": {}, "mp": {},
-	"sec=sys": {}, "no_all_squash": {}, "all_squash": {}, "insecure_locks": {}, "no_auth_nlm": {}, "acl": {}, "no_acl": {},
-	"async":         {"", "a commit waits until the data is stored, so writes can be slower"},
-	"subtree_check": {"", "the server does not check that a file handle is below the exported directory"},
-	"crossmnt":      {"", "a file system that is mounted below the directory needs its own export"},
+	"sync": {}, "wdelay": {}, "no_subtree_check": {}, "hide": {}, "sec=sys": {}, "no_all_squash": {}, "all_squash": {}, "acl": {},
+	"mountpoint":     {"", "the server does not check that the directory is a mount point"},
+	"mp":             {"", "the server does not check that the directory is a mount point"},
+	"nohide":         {"", "nothing changes for NFSv4 clients, to which it does not apply"},
+	"no_acl":         {"", "the server may show ACLs to clients"},
+	"no_wdelay":      {"", "NFS-Ganesha decides when it writes"},
+	"insecure_locks": {"", "lock requests are authenticated like all other NFSv4 requests"},
+	"no_auth_nlm":    {"", "lock requests are authenticated like all other NFSv4 requests"},
+	"async":          {"", "a commit waits until the data is stored, so writes can be slower"},
+	"subtree_check":  {"", "the server does not check that a file handle is below the exported directory"},
+	"crossmnt":       {"", "a file system that is mounted below the directory needs its own export"},
 }
 
 // lostOptions returns a sentence for each option of an export whose effect is lost.
-func (r *resource) lostOptions() (text string) {
+func (r *resource) lostOptions() (lost []string) {
 	for _, o := range mountOptions(r) {
 		if pair := exportOptions[o]; pair[0] == "" && pair[1] != "" {
-			text += ". Without " + o + ", " + pair[1]
+			lost = append(lost, "Without "+o+", "+pair[1])
+		} else if strings.HasPrefix(o, "fsid=") && !r.isRootExport() {
+			lost = append(lost, "Without "+o+", NFS-Ganesha identifies the export by its own ID")
 		}
 	}
-	return text
+	return lost
 }
 
 func (r *resource) isRootExport() bool {
@@ -72,16 +80,20 @@ func (c *converter) readExportTable(entries []exports.Entry) {
 
 func (c *converter) reportExportTable() {
 	for _, e := range c.exportTable {
+		var lost []string
 		f := missing("its directory is on no file system of a service with NFS-Ganesha, so it is no longer exported")
 		switch i := slices.IndexFunc(e.users, func(s *service) bool { return s.filesystemOf(e.Directory) != nil }); {
 		case e.why != "":
 			f = missing(e.why)
 		case i >= 0:
-			f = fate{convert.Otherwise, "an export of NFS-Ganesha in service " + convert.Quote(e.users[i].name) + strings.TrimSuffix(". "+e.mountPath, ". ") + e.lostOptions()}
+			f = fate{convert.Otherwise, "an export of NFS-Ganesha in service " + convert.Quote(e.users[i].name) + strings.TrimSuffix(". "+e.mountPath, ". ")}
+			lost = e.lostOptions()
 		case len(e.users) > 0:
 			f = ganeshaHasARoot
 		}
-		c.add(keepalived.Place{File: e.File, Line: e.Entry.Line}, f.kind, e.Directory+" "+e.Client, f.how)
+		for _, how := range append([]string{f.how}, lost...) {
+			c.add(keepalived.Place{File: e.File, Line: e.Entry.Line}, f.kind, e.Directory+" "+e.Client, how)
+		}
 	}
 }
 
@@ -174,9 +186,10 @@ func (c *converter) nfs(s *service, r *resource) {
 		}
 		if m.kind == kindExport {
 			c.carry(m, "an export in "+config, "directory", "clientspec")
-			if lost := m.lostOptions(); lost != "" {
-				c.tell(m.params["options"], convert.Otherwise, "an export in "+config+lost)
-			} else {
+			for _, lost := range m.lostOptions() {
+				c.tell(m.params["options"], convert.Otherwise, "an export in "+config+". "+lost)
+			}
+			if len(m.lostOptions()) == 0 {
 				c.carry(m, "an export in "+config, "options")
 			}
 		}
@@ -192,7 +205,7 @@ func (c *converter) nfs(s *service, r *resource) {
 	if fs := s.filesystemOf(home); exposed && fs.isVolume() {
 		home = "/var/lib/" + s.name + "-nfs-state"
 		v := &volume{name: s.label("volume", "nfs-state"), dir: home}
-		s.write(r, v.block(modeOf(c.drbd.option(c.drbdSection(fs.replica), "protocol"))))
+		s.write(r, v.block(modeOf(c.drbd.protocol(c.drbdSection(fs.replica)))))
 		c.tell(fs.element, convert.Otherwise, "all of it is exported, so the new "+v.String()+" keeps NFS-Ganesha's recovery records where clients cannot change them")
 	} else if exposed {
 		c.tell(fs.element, convert.Otherwise, "NFS-Ganesha keeps its recovery records inside an export, in "+home+"/.ganesha, where a client with root access can change them. To prevent that, export only subdirectories")
@@ -245,6 +258,8 @@ func (c *converter) exports(s *service, last *resource, config, refusal string) 
 			e.refuse("its directory has characters that the import cannot write to " + config)
 		case fs == nil:
 			e.refuse("its directory is on no file system of its service")
+		case fs.why != "":
+			e.refuse("its file system " + fs.id + " was not converted")
 		case home != "" && home != path.Clean(fs.params.value("directory")):
 			e.refuse("one NFS-Ganesha keeps its file handles valid for only one volume. Move the exported directories into one")
 		}
@@ -260,20 +275,15 @@ func (c *converter) exports(s *service, last *resource, config, refusal string) 
 		}
 		clients[dir] = append(clients[dir], blocks...)
 	}
-	if len(dirs) == 0 && why != "" {
-		return nil, "", why
-	} else if len(dirs) == 0 {
-		// A file system that only holds the kernel server's state is the last choice.
-		for _, fs := range ofKind(s.members, kindFilesystem) {
-			if !fs.isBindMount() && (home == "" || contains("/var/lib", home)) {
-				home = path.Clean(fs.params.value("directory"))
-			}
+	if len(dirs) == 0 {
+		for _, e := range c.exportTable {
+			e.users = slices.DeleteFunc(e.users, func(user *service) bool { return user == s })
 		}
-		if !exportPath.MatchString(home) {
-			return nil, "", "its service has no file system to export"
+		advice := ". Import again with the /etc/exports that lists them"
+		if len(c.exportTable) > 0 {
+			advice = ", because none of the given exports is on a file system of its service. Add its exports to a copy of /etc/exports, and import again"
 		}
-		dirs = []string{home}
-		s.block(last.element, "the import has found no export of "+last.id+", so "+config+" would admit no client. Import again with the /etc/exports that lists them")
+		return nil, "", cmp.Or(why, "the import has found no export of "+last.id+advice)
 	}
 	for i, dir := range dirs {
 		pseudo := dir

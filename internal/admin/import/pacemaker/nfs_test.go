@@ -47,3 +47,35 @@ func TestDroppedExportOptionsAreReported(t *testing.T) {
 		{name: "the defaults", resources: onVolume(data(), exportfs("e", "/srv/data/a", "rw,sync,no_subtree_check")), constraints: onDRBD, want: list(" carried options"), not: list("Without")},
 	})
 }
+
+func TestAServerWithoutExportsIsNotConverted(t *testing.T) {
+	resources, invented := onVolume(data(), script("nfsd", "nfs-kernel-server")), list("EXPORT {", "nfs-state", "replaces the kernel's server", "has its own root")
+	requireMeanings(t, []meaning{
+		{name: "no table", resources: resources, constraints: onDRBD, want: list(comment, "not-carried primitive nfsd", "Import again with the /etc/exports"), not: invented},
+		{name: "a table of other directories", resources: resources, constraints: onDRBD, exports: "/opt/local h(rw)\n/opt h(fsid=0)",
+			want: list(comment, "not-carried primitive nfsd", "none of the given exports"), not: append(invented, "Import again with the /etc/exports")},
+	})
+}
+
+func TestAnExportNeedsItsFileSystem(t *testing.T) {
+	server, want, not := ocf("nfsd", "heartbeat:nfsserver"), list("its file system fs was not converted", "not-carried primitive nfsd"), list("EXPORT {", "an export of", "an export in")
+	requireMeanings(t, []meaning{
+		{name: "an undefined device", resources: onVolume(data(), server), constraints: onDRBD, res: "resource r0 { device minor 7; }", exports: "/srv/data/a h(rw)", want: want, not: not},
+		{name: "a read-only mount", resources: onVolume(data("options=ro"), server, exportfs("e", "/srv/data/a", "ro")), constraints: onDRBD, want: want, not: not},
+	})
+}
+
+func TestEveryDroppedExportOptionIsNamed(t *testing.T) {
+	var cases []meaning
+	for _, o := range list("mountpoint", "mp", "nohide", "no_acl", "no_wdelay", "insecure_locks", "no_auth_nlm", "fsid=7") {
+		cases = append(cases, meaning{name: o, resources: onVolume(data(), exportfs("e", "/srv/data/a", "rw,"+o)), constraints: onDRBD, want: list("Without " + o + ", "), not: list(comment)})
+	}
+	requireMeanings(t, append(cases, meaning{name: "more than fit on a line", resources: onVolume(data(), script("nfsd", "nfs-kernel-server")), constraints: onDRBD,
+		exports: "/srv/data h(fsid=0,async,subtree_check,crossmnt,mountpoint,nohide,no_acl,no_wdelay,insecure_locks)", want: list("Without insecure_locks")}))
+}
+
+func TestALUNNeedsItsFileSystem(t *testing.T) {
+	lun := ocf("l", "heartbeat:iSCSILogicalUnit", "target_iqn=iqn.t", "lun=1", "path=/srv/data/l.img")
+	requireMeanings(t, []meaning{{name: "a read-only mount", resources: onVolume(data("options=ro"), ocf("t", "heartbeat:iSCSITarget", "iqn=iqn.t"), lun), constraints: onDRBD,
+		want: list("not-carried primitive l: its file system fs was not converted"), not: list("l.img")}})
+}

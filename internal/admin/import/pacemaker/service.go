@@ -41,6 +41,8 @@ type service struct {
 	edits   []Step   // of the copied files, before they are adopted
 	setup   []Step   // after it is stopped in Pacemaker
 
+	preflight []Step // before any service is stopped
+
 	targetCalls, lunCalls []string // of tgtadm
 
 	keys, body strings.Builder
@@ -410,6 +412,7 @@ func (c *converter) onFailure(s *service) {
 		within, _ := duration(strictest.meta.value("failure-timeout"))
 		if within == 0 {
 			within = longest
+			c.tell(strictest.element, convert.Otherwise, "within = "+convert.Duration(within)+where+", which is the maximum of 30 days. In Pacemaker, its failures never expire")
 		}
 		within = min(max(within, time.Second), longest)
 		c.tell(strictest.meta["failure-timeout"], convert.Otherwise, "within = "+convert.Duration(within)+where+". Each failure expires separately")
