@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/internal/api"
+	"github.com/hanode/hanode/internal/base/lazyregexp"
 )
 
 // The values of Denial.Module.
@@ -82,7 +83,7 @@ func (d *Denial) text() string {
 // usualTypes are the SELinux types for the data and the ports of a domain.
 var usualTypes = map[string]struct{ data, port string }{"postgresql_t": {"postgresql_db_t", "postgresql_port_t"}}
 
-var appArmorSpecials = regexp.MustCompile(`[][*?{}^"\\]`)
+var appArmorSpecials = lazyregexp.New(`[][*?{}^"\\]`)
 
 // remedy puts no name from the log into a command, because any user can choose the name of a file.
 func (d *Denial) remedy(s *Subject) string {
