@@ -89,7 +89,7 @@ func (b *Handlers) MemberRemove(ctx context.Context, r api.MemberRequest, _ api.
 		return nil, err
 	}
 	removal := b.assessRemoval(ctx, "removal", r.Name)
-	b.warnOfRemovedServices(&removal, r.Name)
+	b.warnOfFormerVolumes(ctx, &removal, r.Name)
 	if err := removal.Check(r.Order); err != nil {
 		return nil, err
 	}
@@ -118,7 +118,7 @@ func (b *Handlers) MemberReplace(ctx context.Context, r api.MemberRequest, _ api
 		return nil, err
 	}
 	removal := b.assessRemoval(ctx, "replacement", r.Name)
-	b.warnOfRemovedServices(&removal, r.Name)
+	b.warnOfFormerVolumes(ctx, &removal, r.Name)
 	if err := removal.Check(r.Order); err != nil {
 		return nil, err
 	}

@@ -47,6 +47,16 @@ func TestRemovingAMember(t *testing.T) {
 	when("newest replica of a deleted service", func(r *rig) { r.SetInSync("db", "b"); r.ApplySpec("cluster {}"); dryRun(r) },
 		"Unknown:true", "may have the only current files of the removed service db", "!Verdict:nothing")
 	when("volume that its service no longer has", func(r *rig) { r.ApplySpec(withoutVolume); dryRun(r) }, "Unknown:true", "the former volumes of db")
+	when("volume that only the member remembers", func(r *rig) {
+		dropped := *r.h
+		dropped.Self, dropped.StateDir = "b", t.TempDir()
+		file := dropped.StateDir + "/volumes/db.json"
+		if err := errors.Join(os.Mkdir(filepath.Dir(file), 0o700), disks.Write(file, disks.Kept{Had: map[string]disks.Place{"logs": {Latest: true}}})); err != nil {
+			t.Error(err)
+		}
+		api.OpMemberRemove.Bind(r.Node("b").Ops, dropped.MemberRemove)
+		dryRun(r)
+	}, "Unknown:true", "all writes of db/logs", "!Verdict:nothing", nothingLogged)
 	when("after many deleted services", func(r *rig) {
 		for i := range 64 {
 			name := fmt.Sprint("s", i)

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
@@ -55,12 +56,36 @@ func (b *Handlers) assessRemoval(ctx context.Context, what, name string) removal
 	return r
 }
 
-// warnOfRemovedServices adds what the log knows. Only the member itself knows whether it has released its volumes, or has ever had any.
-func (b *Handlers) warnOfRemovedServices(r *removal, name string) {
-	st := b.Cluster.Snapshot().State()
-	if m := st.MemberByName(name); m == nil || m.Role != cluster.RoleNode {
+// askMemberTime limits the question about a member's former volumes.
+const askMemberTime = 3 * time.Second
+
+// warnOfFormerVolumes reports volumes that the spec no longer has. Only the member has a record of them, so the log is just a fallback.
+func (b *Handlers) warnOfFormerVolumes(ctx context.Context, r *removal, name string) {
+	c := b.Cluster.Snapshot()
+	m := c.State().MemberByName(name)
+	if m == nil || m.Role != cluster.RoleNode {
 		return
 	}
+	if name == b.Self {
+		b.warnOfOwnFormerVolumes(r)
+		return
+	}
+	if warnOfRemovedServices(c.State(), r, name); len(r.unknown) > 0 || !c.Alive(m.No) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, askMemberTime)
+	defer cancel()
+	peer := b.Peers.Forward(m)
+	defer peer.Close()
+	out, err := api.OpMemberRemove.Call(ctx, peer, api.MemberRequest{Order: api.Order{Plan: true}, Name: name}, nil)
+	if err == nil && out.Plan != nil && out.Plan.Risk.Unknown && len(out.Plan.Discard) == 0 {
+		r.unknown = append(r.unknown, out.Plan.Risk.Text)
+		r.warnings = append(r.warnings, out.Plan.Risk.Text+". Only a member can run hanode volume release")
+	}
+}
+
+// warnOfRemovedServices adds what the log knows, which is not whether the member has released its volumes, or has ever had any.
+func warnOfRemovedServices(st *state.State, r *removal, name string) {
 	for _, s := range slices.Concat(st.Services, st.Gone) {
 		if slices.Equal(inventory.LastInSync(st, s.Name), []string{name}) {
 			r.warnOfFiles(name, "the removed service "+s.Name)
@@ -73,26 +98,40 @@ func (b *Handlers) warnOfRemovedServices(r *removal, name string) {
 	}
 }
 
+// ownVolumes returns this node's records of its unreleased volumes, by service and name.
+func (b *Handlers) ownVolumes() map[string]map[string]disks.Place {
+	out := map[string]map[string]disks.Place{}
+	files, _ := os.ReadDir(filepath.Join(b.StateDir, "volumes")) // the node may never have had a volume
+	for _, file := range files {
+		if service, isRecord := strings.CutSuffix(file.Name(), ".json"); isRecord {
+			k, _ := disks.Read(filepath.Join(b.StateDir, "volumes", file.Name()))
+			out[service] = k.Had
+		}
+	}
+	return out
+}
+
 // assessUnreleased adds this node's volumes that the spec no longer has. They can be released only while it is a member.
 func (b *Handlers) assessUnreleased(r *removal) {
+	own := b.ownVolumes()
+	for _, service := range slices.Sorted(maps.Keys(own)) {
+		r.AssessUnreleased(b.Cluster.Snapshot().State(), b.Self, service, slices.Sorted(maps.Keys(own[service])))
+	}
+	b.warnOfOwnFormerVolumes(r)
+}
+
+func (b *Handlers) warnOfOwnFormerVolumes(r *removal) {
 	st := b.Cluster.Snapshot().State()
-	files, _ := os.ReadDir(filepath.Join(b.StateDir, "volumes")) // the node may never have had a volume
 	var only []string
-	for _, file := range files {
-		service, isRecord := strings.CutSuffix(file.Name(), ".json")
-		if !isRecord {
-			continue
-		}
-		k, _ := disks.Read(filepath.Join(b.StateDir, "volumes", file.Name()))
-		r.AssessUnreleased(st, b.Self, service, slices.Sorted(maps.Keys(k.Had)))
-		for _, volume := range slices.Sorted(maps.Keys(k.Had)) {
-			sv, current := st.Compiled().Service(service), inventory.CurrentReplicas(st, b.Self, service, k.Had[volume])
+	for service, volumes := range b.ownVolumes() {
+		for volume, place := range volumes {
+			sv, current := st.Compiled().Service(service), inventory.CurrentReplicas(st, b.Self, service, place)
 			if (sv == nil || !slices.Contains(cluster.VolumeNames(sv.Volumes), volume)) && !slices.ContainsFunc(current, func(n string) bool { return n != b.Self }) {
 				only = append(only, service+"/"+volume)
 			}
 		}
 	}
-	if len(only) > 0 {
+	if slices.Sort(only); len(only) > 0 {
 		r.warnOfFiles(b.Self, strings.Join(only, ", "))
 	}
 }
