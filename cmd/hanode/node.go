@@ -204,7 +204,7 @@ func (n *newcomer) look(ctx context.Context, e *env, st *api.Status) error {
 	joined := n.facts.Joined(n.place)
 	if joined != nil && !slices.ContainsFunc(st.Members, func(m api.Member) bool { return m.NodeID == joined.NodeID }) {
 		return n.refused(ssh.Trouble{Text: "the machine still has the state of " + joined.Name + ", which is no longer a member of this cluster",
-			Do: "run " + member.WipeCommand(joined.Role, joined.Cluster) + " on that machine"})
+			Do: member.WipeAdvice(joined.Role, joined.Cluster)})
 	}
 	if known != nil && joined == nil && !n.replace {
 		do := "choose another name"

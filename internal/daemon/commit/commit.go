@@ -87,7 +87,7 @@ func (b *Committer) CheckBaseOf(ctx context.Context, o api.Order, service string
 	wait, cancel := context.WithTimeout(ctx, catchUp)
 	defer cancel()
 	if err := b.Member.WaitJoined(wait); err != nil {
-		return cmp.Or(b.NoQuorum(), error(&api.Error{Code: api.CodeNoQuorum, What: "command refused", Why: err.Error(), Do: "check hanode status, or run the command on another node (but not leave, which removes the node where it runs)"}))
+		return cmp.Or(b.NoQuorum(), error(&api.Error{Code: api.CodeNoQuorum, What: "command refused", Why: err.Error(), Do: "check hanode status and try again, or run the command on another node (but not leave, which removes the node where it runs)"}))
 	}
 	if now := b.base(); o.Base != 0 && o.Base != now && !o.Plan && changedSince(b.Cluster.Snapshot().State(), o.Base, service) {
 		return &api.Error{Code: api.CodeMoved, What: "command refused", Why: fmt.Sprintf("the cluster has changed since the plan was made (state %d then, %d now)", o.Base, now), Do: "review the plan again with --plan"}

@@ -320,16 +320,15 @@ func CheckRemoved(path string) error {
 }
 
 func (d *Dir) removed() error {
-	return fmt.Errorf("%s was %w. To rejoin, run %s on it, and join with a new token (hanode token create)",
-		d.Identity.Name, ErrRemoved, WipeCommand(d.Identity.Role, d.Identity.Cluster))
+	return fmt.Errorf("%s was %w. To rejoin, %s. Then join with a new token (hanode token create)", d.Identity.Name, ErrRemoved, WipeAdvice(d.Identity.Role, d.Identity.Cluster))
 }
 
-// WipeCommand returns the shell command that deletes the keys and state of a former member.
-func WipeCommand(role, clusterName string) string {
+// WipeAdvice describes how to delete the keys and state of a former member. A unit that stays enabled would fail after the next boot.
+func WipeAdvice(role, clusterName string) string {
 	if role == cluster.RoleWitness.String() {
-		return "systemctl stop hanode-witness && hanode-witness leave " + clusterName + " --wipe"
+		return "run systemctl disable --now hanode-witness && hanode-witness leave " + clusterName + " --wipe on that machine, and enable the unit again if it serves other clusters"
 	}
-	return "systemctl disable --now hanode && hanode leave --wipe"
+	return "run systemctl disable --now hanode && hanode leave --wipe on that machine"
 }
 
 // checkDigits is a small checksum (FNV-1a, 32 bits) against torn or flipped digits.

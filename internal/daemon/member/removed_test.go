@@ -18,3 +18,10 @@ func TestAMemberThatIsStoppedRightAfterItsRemovalRemembersIt(t *testing.T) {
 		expect(t, "b and w were removed", values(b.m.cfg.Dir.WasRemoved(), w.m.cfg.Dir.WasRemoved()), "[true false]")
 	})
 }
+
+func TestTheAdviceForARemovedMemberDisablesItsUnit(t *testing.T) {
+	for role, unit := range map[string]string{"node": "hanode", "witness": "hanode-witness"} {
+		d := Dir{Identity: Identity{Name: "b", Role: role, Cluster: "shop"}}
+		wantFailure(t, d.removed(), "systemctl disable --now "+unit+" && "+unit+" leave ")
+	}
+}
