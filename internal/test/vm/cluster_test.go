@@ -70,7 +70,10 @@ func readmeService(t *testing.T, name string) string {
 	if block == nil {
 		t.Fatalf("README.md has no service %q", name)
 	}
-	return regexp.MustCompile(`(?m)^  check ".*" \{\n`).ReplaceAllString(string(block), "$0    every = \"10s\"\n    timeout = \"30s\"\n")
+	return regexp.MustCompile(`(?ms)^  check ".*?^  \}\n`).ReplaceAllStringFunc(string(block), func(check string) string {
+		check = regexp.MustCompile(`(?m)^    (every|timeout) .*\n`).ReplaceAllString(check, "")
+		return strings.Replace(check, "\n", "\n    every = \"10s\"\n    timeout = \"30s\"\n", 1)
+	})
 }
 
 // create follows the README from init to a protected database. program is the path of hanode on a.
