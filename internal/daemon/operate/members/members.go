@@ -122,7 +122,7 @@ func (b *Handlers) MemberReplace(ctx context.Context, r api.MemberRequest, _ api
 	if err := removal.Check(r.Order); err != nil {
 		return nil, err
 	}
-	text := "join the new " + role + " with this token; it replaces " + r.Name
+	text := strings.Join(append([]string{"join the new " + role + " with this token; it replaces " + r.Name}, removal.warnings...), ". Note: ")
 	if r.By != "" && r.By != r.Name {
 		ignored := fmt.Sprintf("--by has no effect. To use %s instead, update the node lists in the spec, then run %s", r.By, api.OpMemberRemove.Command(api.MemberRequest{Name: r.Name}))
 		text, removal.warnings = text+". "+ignored, append(removal.warnings, ignored)

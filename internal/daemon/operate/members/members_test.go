@@ -56,7 +56,7 @@ func TestRemovingAMember(t *testing.T) {
 		}
 		api.OpMemberRemove.Bind(r.Node("b").Ops, dropped.MemberRemove)
 		dryRun(r)
-	}, "Unknown:true", "all writes of db/logs", "!Verdict:nothing", nothingLogged)
+	}, "Unknown:true", "all writes of db/logs", "Verdict:unknown", nothingLogged)
 	when("after many deleted services", func(r *rig) {
 		for i := range 64 {
 			name := fmt.Sprint("s", i)
@@ -78,6 +78,7 @@ func TestReplacingAMember(t *testing.T) {
 		return r.done(r.h.MemberReplace(r.ctx, api.MemberRequest{Order: r.order, Name: "b"}, nil))
 	})
 	refusesToLoseB(when)
+	when("volume that its service no longer has", func(r *rig) { r.ApplySpec(withoutVolume) }, "Note: b may have the only current files")
 	when("standby", nil, "Decision:D-7", "MakeToken({Role:node Name:b Replace:b TTL:10m0s Who:alice})", nothingLogged)
 	when("no token", failing("MakeToken"), "error(failed) injected")
 }

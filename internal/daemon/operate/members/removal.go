@@ -30,7 +30,7 @@ type removal struct {
 // Fill adds the risk to a plan.
 func (r *removal) Fill(plan *api.Plan, o api.Order) *api.Plan {
 	if r.Guard.Fill(plan, o); plan.Risk.None() && len(r.unknown) > 0 {
-		plan.Risk = api.Risk{Unknown: true, Text: strings.Join(r.unknown, "; ")}
+		plan.Risk = api.Risk{Verdict: api.RiskUnknown, Unknown: true, Text: strings.Join(r.unknown, "; ")}
 	}
 	return plan
 }
