@@ -104,7 +104,7 @@ func (n *Node) raiseSiteAlarms(shared []state.Service, before map[string]time.Ti
 			look.raise(alarm.SiteRolledBack, s.Name, other, n.dir.Identity.Name)
 		case !away && slices.Contains(v.Distrusts, s.Name):
 			look.raise(alarm.OwnSiteRolledBack, s.Name, other)
-		case v.Cluster == "" && n.hearsSite(other) && lasts("unlinked/"+other):
+		case (v.Cluster == "" || v.Out) && n.hearsSite(other) && lasts("unlinked/"+other):
 			unlink := api.OpSiteRemove.Command(api.SiteRequest{Site: n.sites.Own(), Name: n.dir.Identity.Name})
 			look.raise(alarm.SiteNotLinked, other, n.dir.Identity.Name, unlink)
 		case silent && away && lasts("lost/"+s.Name):

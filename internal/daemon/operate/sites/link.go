@@ -170,6 +170,13 @@ func (b *Handlers) leftShared(ctx context.Context, what string, r *api.SiteReque
 	case r.Name != "":
 		return nil, nil, nil
 	}
+	visit := b.Sites.Visit(r.Site)
+	for _, service := range slices.Concat(visit.RolledBack, visit.Distrusts) {
+		if !slices.Contains(r.Discard, service) {
+			return nil, nil, api.Refusal(what+" refused", "the site that owns "+service+" was restored from a snapshot, and a new link would let it serve its outdated data",
+				"first choose which data to keep, as hanode alarm list describes. To remove the link anyway, add --discard "+service)
+		}
+	}
 	began := time.Now()
 	all := b.survey(ctx)
 	answer := all.NodesAt(r.Site)

@@ -36,7 +36,12 @@ func TestRemovingALink(t *testing.T) {
 	try("not yet dropped", r, `refused~has not removed db yet | took=5s`, atParis, remoteRemoved)
 	try("unreachable", r, `Text~needs hanode site claim | !call~retire | log`, atParis, SiteLost)
 	try("no volumes", r, `call=unlink lyon | log`, sharedDB(), ActiveHere("db"), SiteLost, Inventory())
-	r.Plan = true
+	restored := func(e *Env) { e.Sites.Link.RolledBack = []string{"db"} }
+	try("restored owner", r, `refused~restored from a snapshot | !call~unlink`, atLyon, SiteLost, Inventory("a 5"), restored)
+	try("restored site", r, `refused~restored from a snapshot | !call~unlink`, atParis, func(e *Env) { e.Sites.Link.Distrusts = []string{"db"} })
+	r.Discard = []string{"db"}
+	try("restored owner, discarded", r, `call~unlink lyon | log`, atLyon, SiteLost, Inventory("a 5"), restored)
+	r.Plan, r.Discard = true, nil
 	try("unreachable owner", r, `Plan.Warnings~remains owned | Plan.Risk.Unknown | !Plan.Discard`, atLyon, SiteLost,
 		Inventory("a 5"))
 }

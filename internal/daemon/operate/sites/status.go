@@ -85,6 +85,9 @@ func (b *Handlers) siteLinks(guests []state.Guest) (links []api.SiteLink) {
 		}
 		calls, answers := l.HeardMs >= 0 && l.HeardMs.D() < peers.SilentAfter, slices.Contains(v.Connected, g.Name)
 		switch {
+		case v.Out && calls: // that site keeps its link, but does not know this node's certificate
+			l.State, l.Why = "removed", fmt.Sprintf("%s does not know %s; if it does not link it again, run %s there", g.Site, b.Self,
+				api.OpSiteRemove.Command(api.SiteRequest{Site: b.Sites.Own(), Name: b.Self}))
 		case v.Out:
 			l.State, l.Why = "removed", fmt.Sprintf("%s has removed the link; run %s", g.Site, api.OpSiteRemove.Command(api.SiteRequest{Site: g.Site}))
 		case calls && answers:

@@ -25,7 +25,7 @@ func TestTheStateOfALink(t *testing.T) {
 		func(e *Env) { e.Sites.Views["x"].At = api.At(Epoch.Add(time.Minute)) })
 	try("one way", onlyHere, `Links.State=one-way | Links.Why=a cannot reach x | !Links.Clock`, heartbeatsEnd(time.Hour))
 	try("unreachable", onlyHere, `Links.State=silent | Links.HeardMs=1m0s`, SiteLost)
-	try("removed", onlyHere, `Links.State=removed`, linkIs(func(v *site.Visit) { v.Out = true }))
+	try("removed", onlyHere, `Links.State=removed | Links.Why~site remove paris --remote a`, linkIs(func(v *site.Visit) { v.Out = true }))
 	try("new node", onlyHere, `Links.Why~y has not connected`,
 		linkIs(func(v *site.Visit) { v.Told.Nodes = []site.Node{{Name: "y"}} }))
 	try("none", everywhere, `Next~site invite`, neverLinked)
