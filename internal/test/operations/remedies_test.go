@@ -140,9 +140,24 @@ func TestANodeIsReplacedWhileTheOtherSiteIsDown(t *testing.T) {
 		time.Sleep(walkSettle)
 		e.b = e.Join("b", bubble.Do(e.a, api.OpMemberReplace, api.MemberRequest{Name: "b"}).Token.Token)
 		e.x.Start()
+		time.Sleep(walkSettle)
+		e.awaitStatus(e.b, "!alarms.code=site-silent", "services[db].protection=protected")
+		await(e, e.b, api.OpSiteStatus, api.SiteQuery{}, "links.state=connected")
+	})
+}
+
+// The other site registers a replaced node only once, so a node that cannot store its certificate needs an operator.
+func TestAReplacedNodeThatIsNotLinkedNamesTheRemedy(t *testing.T) {
+	scenario(t, steps{linked, shared(withVolume), replicatedToLyon, killLyon, killB}, func(e *env) {
+		time.Sleep(walkSettle)
+		e.b = e.Join("b", bubble.Do(e.a, api.OpMemberReplace, api.MemberRequest{Name: "b"}).Token.Token)
+		obstacle := e.b.StateDir + "/sites"
+		e.Must(os.WriteFile(obstacle, nil, 0o600))
+		e.x.Start()
 		unlink := api.OpSiteRemove.Command(api.SiteRequest{Site: "paris", Name: "b"})
 		time.Sleep(walkSettle)
 		e.awaitStatus(e.a, "alarms[site-silent].remedy~"+unlink.String())
+		e.Must(os.Remove(obstacle))
 		e.Must(e.follow(e.x, unlink.On("", "", "")))
 		e.awaitStatus(e.b, "!alarms.code=site-silent", "services[db].protection=protected")
 	})
