@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-// rooms are the packages whose constants docs/reference/limits*.md name.
+// rooms are the packages whose constants docs/reference/limits.md and docs/internals/limits.md name.
 var rooms = map[string]string{"incident": "internal/api/incident", "cluster": "cluster", "spec": "cluster/spec", "member": "internal/daemon/member", "store": "replication/memory/store", "api": "internal/api",
 	"state": "cluster/state", "raft": "cluster/raft", "notify": "failover/notify", "agent": "failover/agent", "ocf": "failover/supervise/ocf", "supervise": "failover/supervise", "logpipe": "internal/base/logpipe",
 	"server": "replication/server", "launch": "failover/supervise/launch", "keepalived": "internal/admin/import/keepalived", "convert": "internal/admin/import/convert",
@@ -21,10 +21,7 @@ var rooms = map[string]string{"incident": "internal/api/incident", "cluster": "c
 	"arbiter": "internal/daemon/arbiter", "operate": "internal/daemon/operate", "web": "internal/admin/web", "sandbox": "internal/daemon/sandbox"}
 
 func TestThePageOfLimitsSaysWhatTheCodeDoes(t *testing.T) {
-	pages, err := filepath.Glob("../../../docs/reference/limits*.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	pages := []string{"../../../docs/reference/limits.md", "../../../docs/internals/limits.md"}
 	var doc []byte
 	for _, page := range pages {
 		text, err := os.ReadFile(page)
@@ -34,7 +31,8 @@ func TestThePageOfLimitsSaysWhatTheCodeDoes(t *testing.T) {
 		doc = append(doc, text...)
 	}
 	rows := regexp.MustCompile("(?m)^\\| ([^|]+) \\| (\\d+)( KiB| MiB| bytes)? \\| .* \\| `(\\w+)\\.(\\w+)` \\|$").FindAllStringSubmatch(string(doc), -1)
-	if all := strings.Count(string(doc), "\n| ") - 2; len(rows) != all || all < 20 {
+	headerRows := 2 * strings.Count(string(doc), "\n| --- |") // each table has a row of titles and a separator
+	if all := strings.Count(string(doc), "\n| ") - headerRows; len(rows) != all || all < 20 {
 		t.Errorf("%d of %d rows can be read", len(rows), all)
 	}
 	for _, row := range rows {
