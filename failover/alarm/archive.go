@@ -32,6 +32,6 @@ var (
 		Remedy:  "check that node's disk; until the archive is repaired, restore from another node (see hanode rewind list {object})",
 		Section: ArchiveSection,
 		Meaning: "A part of the archive failed its checksum or is missing, or the mirror differed from the replica. The text says whether it was repaired.",
-		Action:  "See [Damaged archives](../troubleshooting/damaged-archives.md).",
+		Action:  "See [Damaged archives](../troubleshooting/storage-failures.md#damaged-archives).",
 		Clears:  "When a later scrub finds no damage, which is an hour after a repair, or the archive is recreated"})
 )

@@ -116,7 +116,7 @@ var (
 		Remedy:  "correct the routes and rules in the spec, or the network configuration of that node",
 		Section: ClusterSection,
 		Meaning: "The kernel of the active node refuses a route or rule of the service. hanode retries every second.",
-		Action:  "Correct the spec or the node's network configuration. See [Gateways](../guides/gateways.md)."})
+		Action:  "Correct the spec or the node's network configuration. See [Gateways](../guides/addresses.md)."})
 
 	AddressMissing = declare(Kind{Code: "address-missing", Severity: Crit, Ends: WithMember,
 		Text: "{object} listens on {addresses}, which is not configured on any of its interfaces, so no other " +

@@ -35,7 +35,7 @@ var (
 		Section: FenceSection,
 		Meaning: "A node cannot unmount a shared disk, or cannot stop an OCF agent whose effect outlives its " +
 			"processes.",
-		Action: "See [When a disk cannot be unmounted](../guides/shared-disks.md#when-a-disk-cannot-be-unmounted).",
+		Action: "See [When a disk cannot be unmounted](../guides/fence-agents.md#when-a-disk-cannot-be-unmounted).",
 		Clears: "When a retry succeeds"})
 
 	WatchdogFailed = declare(Kind{Code: "watchdog-failed", Severity: Warn,

@@ -72,7 +72,7 @@ var (
 		Text:    "a verification found a problem with {subject}: {what}",
 		Remedy:  "{remedy}; then run hanode verify",
 		Section: HealthSection,
-		Meaning: "A [scheduled verification](../guides/verify.md#scheduled-runs) found a failure, or any other one " +
+		Meaning: "A [scheduled verification](../guides/testing-failover.md#scheduled-runs) found a failure, or any other one " +
 			"found a failure that may prevent a start on a standby. The object names the check, the service and the member.",
 		Action: "Follow the remedy in the alarm. To accept the finding, add the check to `verify_ignore`.",
 		Clears: "When a later verification no longer finds the failure"})

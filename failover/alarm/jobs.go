@@ -8,7 +8,7 @@ var (
 		Section: JobSection,
 		Meaning: "A drill or backup failed, and has not succeeded since. The service is not affected.",
 		Action: "Read the report that the alarm names, fix the cause, and run the job again. See " +
-			"[Drills](../guides/drills.md#running-a-drill) and " +
+			"[Drills](../guides/testing-failover.md#running-a-drill) and " +
 			"[Backing up volumes](../guides/backup.md#backing-up-volumes).",
 		Clears: "When the job succeeds"})
 
@@ -18,6 +18,6 @@ var (
 		Section: JobSection,
 		Meaning: "A scheduled drill or backup has not succeeded for more than twice its interval.",
 		Action: "Run the job by hand. The command reports why no node can run it. See " +
-			"[Schedules](../guides/drills.md#schedules).",
+			"[Schedules](../guides/testing-failover.md#schedules).",
 		Clears: "When the job succeeds"})
 )

@@ -7,7 +7,7 @@ var (
 		Remedy:  "fix the reported problem; hanode retries automatically, and hanode service logs {object} shows the database's output",
 		Section: VolumeSection,
 		Meaning: "The database on this node cannot be started, cloned or attached to the primary, or its replication settings cannot be changed.",
-		Action:  "Fix the reported problem. See [PostgreSQL replication](../guides/postgres-replication.md#troubleshooting), or [MariaDB and Redis replication](../guides/mariadb-redis-replication.md)."})
+		Action:  "Fix the reported problem. See [PostgreSQL replication](../guides/postgres-replication.md#troubleshooting), or [MariaDB and Redis replication](../guides/other-replication.md#mariadb-and-redis)."})
 
 	CommitsBlocked = declare(Kind{Code: "commits-blocked", Severity: Crit, Ends: WithCopy, Part: Consequence,
 		Text:    "commits of {object} are waiting, because it has no standby and its replication mode is strict",
@@ -27,5 +27,5 @@ var (
 
 	DivergentWAL = variant(Divergent,
 		"{node} has saved data of {object} that the primary does not have, in {path}",
-		"review it as described in docs/guides/postgres-replication.md or mariadb-redis-replication.md, then delete it")
+		"review it as described in docs/guides/postgres-replication.md or other-replication.md, then delete it")
 )

@@ -41,7 +41,7 @@ var (
 		Meaning: "A service with `on_partition = \"stop\"` is stopped on this node, because the node is isolated or " +
 			"the other side of a network partition was kept.",
 		Action: "Restore the network. If the other side is permanently lost, see " +
-			"[Active/active services](../guides/active-active.md#what-is-guaranteed).",
+			"[Active/active services](../guides/other-replication.md#what-is-guaranteed).",
 		Clears: "When the node reaches the kept side again"})
 
 	Held = declare(Kind{Code: "held", Severity: Crit, Ends: WithService, Part: Outage,
@@ -75,7 +75,7 @@ var (
 		Remedy:  "fix the hook's program, then run hanode alarm ack hook-failed",
 		Section: ServiceSection,
 		Meaning: "A hook failed or timed out.",
-		Action:  "See [Hooks](../guides/hooks.md#timeouts-and-failures)."})
+		Action:  "See [Hooks](../guides/changing-the-spec.md#timeouts-and-failures)."})
 
 	DNSLate = declare(Kind{Code: "dns-late", Severity: Warn, Worst: Crit, Ends: WithService,
 		Text:    "{state}",

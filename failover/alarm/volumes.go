@@ -116,7 +116,7 @@ var (
 			"the attempts, run hanode explain {object}",
 		Section: VolumeSection,
 		Meaning: "A rewind is committed, but this node cannot apply it, so the service stays down.",
-		Action:  "See [Point-in-time recovery](../guides/point-in-time-recovery.md#the-alarm-rewind-failed).",
+		Action:  "See [Point-in-time recovery](../guides/rewind.md#the-alarm-rewind-failed).",
 		Clears:  "When the rewind has finished"})
 
 	Divergent = declare(Kind{Code: "divergent", Severity: Warn, Ends: WithCopy, Part: Consequence,

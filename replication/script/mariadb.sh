@@ -1,4 +1,4 @@
-# The replication script of MariaDB 10.11. docs/guides/replication-scripts.md defines the actions.
+# The replication script of MariaDB 10.11. docs/guides/other-replication.md defines the actions.
 # A position is the sum of the sequence numbers of all GTID domains. Semisynchronous replication waits for any one standby, so there must be only one.
 set -euo pipefail
 

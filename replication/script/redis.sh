@@ -1,4 +1,4 @@
-# The replication script of Redis 7. docs/guides/replication-scripts.md defines the actions.
+# The replication script of Redis 7. docs/guides/other-replication.md defines the actions.
 set -euo pipefail
 export REDISCLI_AUTH=$HANODE_PASSWORD
 

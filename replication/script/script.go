@@ -1,6 +1,6 @@
 // Package script observes and controls a database for package native through a script. It decides nothing.
 //
-// docs/guides/replication-scripts.md defines the actions of a script. The scripts for MariaDB and Redis are built in. A script knows only
+// docs/guides/other-replication.md defines the actions of a script. The scripts for MariaDB and Redis are built in. A script knows only
 // its own server, so the drivers of two nodes ask each other for a native.Peer.
 //
 // A Driver is not safe for concurrent use, except for Checkpoint, Peer and ProbeDisk.

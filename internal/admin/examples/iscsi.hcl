@@ -8,7 +8,7 @@
 #     hanode volume adopt iscsi/luns --from /srv/iscsi
 #
 # Before the first login, set the names of the target and of your initiators. Give each LUN its own scsi_id (openssl rand -hex 12)
-# and scsi_sn, and never change them. SCSI reservations do not survive a failover. See docs/guides/iscsi.md.
+# and scsi_sn, and never change them. SCSI reservations do not survive a failover. See docs/guides/file-servers.md.
 
 service "iscsi" {
   nodes = ["a", "b"]

@@ -231,7 +231,7 @@ func (n *node) playCore(e decide.Event) {
 	}
 }
 
-// runScript plays a server that keeps the contract of docs/guides/replication-scripts.md.
+// runScript plays a server that keeps the contract of docs/guides/other-replication.md.
 func (n *node) runScript(_ context.Context, action string, argv, _ []string) ([]byte, int, error) {
 	r := n.rig
 	r.mu.Lock()

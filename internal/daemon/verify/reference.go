@@ -13,7 +13,7 @@ func Reference() string {
 
 <!-- Generated from internal/daemon/verify by "make docs". Do not edit. -->
 
-These are the %d built-in checks of [hanode verify](../guides/verify.md). The column *Notes* marks two kinds of checks:
+These are the %d built-in checks of [hanode verify](../guides/testing-failover.md#verifying-a-cluster). The column *Notes* marks two kinds of checks:
 
 * **Refuses moves.** The check also runs before each planned move. A failure on the target refuses the move.
 * **Monitored.** The daemon watches this condition continuously, so a scheduled verification raises no second alarm for it.

@@ -186,7 +186,7 @@ func (p *diskPlay) awaitOutput(host, want string, args ...string) {
 	})
 }
 
-// TestASharedDiskMovesAfterAnUnmountOrAFence follows docs/guides/shared-disks.md.
+// TestASharedDiskMovesAfterAnUnmountOrAFence follows docs/guides/fence-agents.md.
 func TestASharedDiskMovesAfterAnUnmountOrAFence(t *testing.T) {
 	p := openSharedDisk(t)
 	p.applySpec()

@@ -22,7 +22,7 @@ const (
 	servedWithin = 2 * time.Second // of the decision
 )
 
-// galera is the cluster of docs/guides/active-active.md, with a group of users that writes to each address.
+// galera is the cluster of docs/guides/other-replication.md, with a group of users that writes to each address.
 type galera struct {
 	*office
 	groups []*userGroup

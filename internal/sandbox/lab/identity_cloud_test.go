@@ -261,10 +261,10 @@ func TestIdentityInTheCloudsAgainstAStandIn(t *testing.T) {
 		o.putFile(host, "/usr/local/sbin/hanode-cloud-address", string(script))
 	}
 	o.installs("for p in "+o.world.Dir()+"/debs/awscli/*.deb; do dpkg-deb --fsys-tarfile $p | tar -x --keep-directory-symlink -C / --exclude=examples; done", nodeA, nodeB)
-	service := strings.Replace(fencedBlocks(t, "cloud.md", "The service", "hcl")[0], "  hook ",
+	service := strings.Replace(fencedBlocks(t, "addresses.md", "The service", "hcl")[0], "  hook ",
 		"process \"web\" { start = [\"/usr/bin/python3\", \"-m\", \"http.server\", \"8000\", \"--directory\", \"/etc\"] }\nhook ", 1)
 	for _, provider := range []string{"Azure", "AWS", "Google Cloud"} {
-		for _, config := range fencedBlocks(t, "cloud.md", provider, "sh") {
+		for _, config := range fencedBlocks(t, "addresses.md", provider, "sh") {
 			t.Log(strings.Fields(config)[0])
 			c.reset()
 			c.configures(config)

@@ -84,7 +84,7 @@ func (o *office) serviceStatus(host, service string) *api.Service {
 	return st.Service(service)
 }
 
-// gatewayLab is the network of docs/guides/gateways.md: pc is in the office, and isp is the provider's router and a remote server.
+// gatewayLab is the network of docs/guides/addresses.md: pc is in the office, and isp is the provider's router and a remote server.
 type gatewayLab struct{ *office }
 
 const (
@@ -180,7 +180,7 @@ func (g gatewayLab) step(name string) { g.Logf("%s %s", time.Now().Format(time.T
 func TestIdentityOfAGateway(t *testing.T) {
 	g := gatewayLab{identityOffice(t, "gateway")}
 	g.build()
-	gateway := fencedBlocks(t, "gateways.md", "Routes and rules", "hcl")[0]
+	gateway := fencedBlocks(t, "addresses.md", "Routes and rules", "hcl")[0]
 	g.putFile(nodeA, "/root/wrong.hcl", strings.Replace(gateway, "via 203.0.113.1", "via 192.0.2.1", 1))
 	g.tells(nodeA, "hanode apply --yes wrong.hcl", 2, "is not in a subnet of this node")
 	g.applies(gateway)
@@ -348,13 +348,13 @@ func (g gatewayLab) keepsConnections(gateway string) {
 	packagesOf(g.T, "conntrackd")
 	g.brings("conntrackd", nodeA, nodeB)
 	g.installs("apt install -y conntrackd", nodeA, nodeB)
-	config := fencedBlocks(g.T, "gateways.md", "Connection tracking", "text")[0]
+	config := fencedBlocks(g.T, "addresses.md", "Connection tracking", "text")[0]
 	g.putFile(nodeA, "/etc/conntrackd/conntrackd.conf", config)
 	g.putFile(nodeB, "/etc/conntrackd/conntrackd.conf", strings.NewReplacer("0.11", "0.12", "0.12", "0.11").Replace(config))
 	for _, host := range []string{nodeA, nodeB} {
 		g.sh(host, "systemctl disable --now conntrackd")
 	}
-	g.applies(gateway + fencedBlocks(g.T, "gateways.md", "Connection tracking", "hcl")[0])
+	g.applies(gateway + fencedBlocks(g.T, "addresses.md", "Connection tracking", "hcl")[0])
 	active, standby := g.onlyOnActive()
 	for _, host := range []string{nodeA, nodeB} {
 		g.sees(host, "conntrackd -s", "UDP traffic", identityWait)

@@ -24,7 +24,7 @@ func TestTwoSitesHaveAnArbiterAndTellTheirClients(t *testing.T) {
 
 // typeArbiterPage goes through the page twice. The second time the witness runs already.
 func typeArbiterPage(t *testing.T, w *siteWorld) {
-	page, err := os.ReadFile("../../../docs/guides/arbiter.md")
+	page, err := os.ReadFile("../../../docs/guides/sites.md")
 	must(t, err)
 	refused := func(says string, args ...string) {
 		t.Helper()
@@ -36,7 +36,7 @@ func typeArbiterPage(t *testing.T, w *siteWorld) {
 	refused("has no arbiter", "site", "arbiter", "status")
 	var token string
 	for _, node := range []string{nodeD, nodeB} {
-		for _, line := range regexp.MustCompile(`(?m)^    hanode.*`).FindAllString(string(page), -1) {
+		for _, line := range regexp.MustCompile(`(?m)^hanode(-witness| site arbiter) .*`).FindAllString(string(page), -1) {
 			args := strings.Fields(strings.NewReplacer("TOKEN", token, "10.3.0.9", address(arbiterHost, 0)).Replace(line))
 			host := node
 			if args[0] == "hanode-witness" {

@@ -40,7 +40,7 @@ func openRewindable(t *testing.T) *play {
 	return p
 }
 
-// TestPointInTimeRecovery follows docs/guides/point-in-time-recovery.md.
+// TestPointInTimeRecovery follows docs/guides/rewind.md.
 func TestPointInTimeRecovery(t *testing.T) {
 	p := openRewindable(t)
 	const show = "cd " + ledgerPath + "; ls -A; cat orders/* notes"

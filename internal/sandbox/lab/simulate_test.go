@@ -32,7 +32,7 @@ func (p *play) simulate(args ...string) api.SimulatedService {
 	return out.Services[0]
 }
 
-// TestSimulateOnARealCluster follows docs/guides/simulate.md.
+// TestSimulateOnARealCluster follows docs/guides/testing-failover.md.
 func TestSimulateOnARealCluster(t *testing.T) {
 	p := openCluster(t, 5*time.Minute, func(p *product) { p.profile, p.volume = "wan", true })
 	p.start()

@@ -22,7 +22,7 @@ const (
 	operatorAfter = 45 // a program that has not recovered this long after a mishap needs an operator
 )
 
-// TestTwin gives the same mishaps to a cluster and to a single server. See docs/concepts/do-no-harm.md.
+// TestTwin gives the same mishaps to a cluster and to a single server. See docs/concepts/protection.md.
 func TestTwin(t *testing.T) {
 	if os.Getenv("HANODE_TWIN") == "" {
 		t.Skip("boots containers and virtual machines: make suite NAME=twin")
@@ -419,7 +419,7 @@ func TestTheMishapsMatchTheManual(t *testing.T) {
 	if len(names) < 40 || len(reports) < 20 || len(exceptions) > 5 {
 		t.Errorf("got %d mishaps, %d reports and %d exceptions, want at least 40, at least 20 and at most 5", len(names), len(reports), len(exceptions))
 	}
-	page, err := os.ReadFile("../../../docs/concepts/do-no-harm.md")
+	page, err := os.ReadFile("../../../docs/concepts/protection.md")
 	require(t, err)
 	_, section, _ := strings.Cut(string(page), "\n## Exceptions\n")
 	section, _, _ = strings.Cut(section, "\n## ")

@@ -69,7 +69,7 @@ func TestKernels(t *testing.T) {
 	}
 }
 
-// expectedFeatures are the columns of docs/getting-started/supported-systems.md that this test vouches for.
+// expectedFeatures are the kernel features in docs/getting-started/supported-systems.md that this test vouches for.
 var expectedFeatures = map[string][]string{
 	"5.10": {"packet-gate ok eBPF on clsact", "cgroup-v2 ok", "cgroup-kill limited", "process-tracking limited", "shared-mappings limited", "syncfs limited", "write-tracking limited"},
 	"6.1":  {"packet-gate ok eBPF on clsact", "cgroup-v2 ok", "cgroup-kill ok", "process-tracking ok", "shared-mappings limited", "syncfs limited", "write-tracking limited"},

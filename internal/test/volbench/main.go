@@ -1,6 +1,6 @@
 // Command volbench measures what a replicated volume costs: local ext4, the file system of a volume without a standby (loopback), the volume in each
 // mode with a standby in another network namespace, and GlusterFS replica 2 where it is installed, on the same work in one run, beside the bare bounds of
-// network and disks. `make bench-volume` runs it; docs/volume-benchmarks.md has its results. It is no part of the product: nothing imports it.
+// network and disks. `make bench-volume` runs it; docs/benchmarks.md has its results. It is no part of the product: nothing imports it.
 //
 //	volbench run [--quick] [--out FILE.json] [--systems a,b] [--workloads a,b] [--rounds n]
 //	volbench turns --other VOLBENCH                 this one's servers and another one's, in short turns
