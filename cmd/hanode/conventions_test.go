@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -14,17 +15,31 @@ import (
 	"github.com/hanode/hanode/internal/api"
 )
 
-func TestHelpBeginsWithTheFirstFiveCommands(t *testing.T) {
-	help := newWorld(t).want(0, "Start here:", "", "--help").out
-	_, rest, _ := strings.Cut(help, "Start here:\n")
-	lines := strings.Split(rest, "\n")
-	for i, name := range []string{"init", "node add", "apply", "status", "switchover"} {
-		if !strings.HasPrefix(lines[i], "  "+name+" ") {
-			t.Errorf("line %d is %q, want %s", i, lines[i], name)
+func TestHelpFitsOnOneScreen(t *testing.T) {
+	w := newWorld(t)
+	help := w.want(0, "Daily work:\n  status      Show the state", "", "--help").out
+	lines := strings.Split(strings.TrimSuffix(help, "\n"), "\n")
+	if len(lines) > 23 || slices.ContainsFunc(lines, func(l string) bool { return len(l) > 80 }) {
+		t.Errorf("the help and a prompt do not fit in 80 columns and 24 lines:\n%s", help)
+	}
+	w.want(0, help, "", "-h")
+	w.want(api.ExitUsage, "", help)
+	w.want(0, "hanode switchover", "", "switchover", "--help")
+
+	all := w.want(0, "--credential", "", "help").out
+	root := commands(w.env(nil, io.Discard, io.Discard))
+	for _, cmd := range root.Commands() {
+		if cmd.IsAvailableCommand() && !strings.Contains(all, "\n  "+cmd.Name()+" ") {
+			t.Errorf("hanode help does not list %s", cmd.Name())
 		}
 	}
-	if strings.Index(help, "Start here:") > strings.Index(help, "Usage:") || strings.Contains(help, "Additional Commands") || strings.Contains(help, "--pass") {
-		t.Errorf("unexpected help:\n%s", help)
+	if strings.Contains(all, "Additional Commands") || strings.Contains(all, "--pass") {
+		t.Errorf("unexpected help:\n%s", all)
+	}
+	for _, name := range dailyCommands {
+		if cmd, _, _ := root.Find([]string{name}); cmd.Name() != name {
+			t.Errorf("the help names %s, which is not a command", name)
+		}
 	}
 }
 

@@ -486,7 +486,7 @@ func TestTheHiddenChildrenRunBeforeTheCommandLineIsBuilt(t *testing.T) {
 	if _, ok := e.child([]string{"exec-child"}); ok {
 		t.Fatal("a child that is not wired ran")
 	}
-	if r := w.run("--help"); strings.Contains(r.out, "guard") || strings.Contains(r.out, "exec-child") {
+	if r := w.run("help"); strings.Contains(r.out, "guard") || strings.Contains(r.out, "exec-child") {
 		t.Error("the help names hidden commands")
 	}
 }

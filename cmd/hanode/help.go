@@ -2,31 +2,45 @@ package main
 
 import (
 	"fmt"
+	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
 )
 
-// firstCommands are the commands that a new user needs, in the order of use.
-var firstCommands = []struct{ path, example string }{
-	{"init", "--name a --advertise 10.0.0.11 --start"},
-	{"node add", "b --ssh root@10.0.0.12"},
-	{"apply", "ha.hcl"},
-	{"status", ""},
-	{"switchover", "web"},
+// dailyCommands are the commands of daily work: first those that inspect, then those that change something.
+var dailyCommands = []string{
+	"status", "explain", "console", "incident", "events", "verify",
+	"switchover", "service", "apply", "member", "rewind", "upgrade",
 }
 
 const introduction = `hanode is a high-availability cluster manager for Linux. It fails over a service with its virtual
 IP, files and memory, and prevents split brain without power fencing.`
 
-// introduce writes the text and the examples at the top of hanode --help.
+const firstSteps = `  hanode init --name a --advertise 10.0.0.11 --start
+  hanode node add b --ssh root@10.0.0.12
+  hanode apply ha.hcl`
+
+// introduce makes hanode and hanode --help print a summary. hanode help lists every command.
 func introduce(root *cobra.Command) {
-	root.Long = introduction + "\n\nStart here:"
-	var examples []string
-	for _, first := range firstCommands {
-		cmd, _, _ := root.Find(strings.Fields(first.path)) // a group accepts any word, so this cannot fail
-		root.Long += fmt.Sprintf("\n  %-11s %s", first.path, cmd.Short)
-		examples = append(examples, strings.TrimRight("  hanode "+first.path+" "+first.example, " "))
+	root.Long, root.Example = introduction, firstSteps
+	full := root.HelpFunc()
+	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
+		if root.CalledAs() == "" { // another command is running, which may be help
+			full(cmd, args)
+			return
+		}
+		summarize(cmd.OutOrStdout(), root)
+	})
+}
+
+// summarize writes help that fits on a screen of 80 columns and 24 lines, together with the next prompt.
+func summarize(w io.Writer, root *cobra.Command) {
+	fmt.Fprint(w, "hanode is a high-availability cluster manager for Linux.\n\nDaily work:\n")
+	for _, name := range dailyCommands {
+		cmd, _, _ := root.Find([]string{name}) // a group accepts any word, so this cannot fail
+		fmt.Fprintf(w, "  %-11s %s\n", name, cmd.Short)
 	}
-	root.Example = strings.Join(examples, "\n")
+	fmt.Fprintln(w, strings.Join([]string{"", "A new cluster:", firstSteps, "",
+		`"hanode help" lists all commands. "hanode COMMAND --help" describes one.`}, "\n"))
 }
