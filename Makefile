@@ -1,6 +1,7 @@
 # "make help" lists the targets. docs/internals/testing.md describes the tests.
 GO      ?= go
-VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
+# The file VERSION declares the version.
+VERSION ?= $(shell contrib/packages/version)
 LDFLAGS  = -s -w -X main.version=$(VERSION)
 SRC      = $(shell find cmd cluster failover netid replication internal contrib/routes -type f -not -name '*_test.go' -not -path '*/testdata/*' 2>/dev/null) go.mod go.sum
 
@@ -87,6 +88,8 @@ install-libraries: ## Install the C and Python libraries for replicated memory
 NFPM  ?= $(GO) run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.44.2
 DIST  ?= dist
 STAGE  = $(abspath $(DIST))/stage
+# All files in a package have the time of the commit.
+packages: export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || date +%s)
 packages: ## Build deb and rpm packages in dist/ (ARCH=amd64 or arm64)
 	@case '$(ARCH)' in amd64 | arm64) ;; *) echo 'Packages are built for ARCH=amd64 or ARCH=arm64, not for $(ARCH).' >&2; exit 1 ;; esac
 	@command -v $(CC) >/dev/null || { echo 'The package contains a C library, and $(CC) is not installed. On Debian: apt install $(if $(filter $(ARCH),$(HOSTARCH)),build-essential,crossbuild-essential-$(ARCH))' >&2; exit 1; }
@@ -96,11 +99,15 @@ packages: ## Build deb and rpm packages in dist/ (ARCH=amd64 or arm64)
 	GO='$(GO)' GOARCH=$(ARCH) contrib/packages/copyright ./cmd/hanode > $(STAGE)$(PREFIX)/share/doc/hanode/copyright
 	GO='$(GO)' GOARCH=$(ARCH) contrib/packages/copyright ./cmd/witness > $(STAGE)/witness-doc/copyright
 	for p in hanode hanode-witness; do for s in postinstall preremove; do sed "s/^package=.*/package=$$p/" contrib/packages/$$s > $(STAGE)/$$p.$$s; done; done
+	find $(STAGE) -exec touch -h -d @$$SOURCE_DATE_EPOCH {} +
 	v=$$(contrib/packages/version '$(VERSION)') && cd $(STAGE) && \
 	  glibc=$$(grep -ao 'GLIBC_[0-9.]*' .$(PREFIX)/lib/libhanode_memory.so | cut -d_ -f2 | sort -V | tail -n 1) && \
 	  for p in hanode hanode-witness; do for f in deb rpm; do \
 	  STAGE=. ARCH=$(ARCH) GLIBC=$${glibc:-2.17} VERSION=$$v GOARCH=$(HOSTARCH) $(NFPM) package -f $(CURDIR)/contrib/packages/$$p.yaml -p $$f -t .. || exit 1; done; done
 	rm -rf $(STAGE)
+
+release: ## Build reproducible programs and packages in dist/, and with KEY signed repositories
+	@GO='$(GO)' contrib/packages/release '$(DIST)' '$(KEY)'
 
 man: bin/hanode ## Write the manual pages to bin/man
 	install -d bin/man

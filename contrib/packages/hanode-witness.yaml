@@ -11,6 +11,8 @@ description: |
   A witness provides a tie-breaking vote and stores no service data.
   One witness can serve any number of clusters.
 license: Apache-2.0
+rpm:
+  buildhost: reproducible
 overrides:
   deb:
     depends: [passwd]

@@ -11,6 +11,8 @@ description: |
   Fails over a service with its virtual IP, files and memory, and prevents
   split brain without power fencing.
 license: Apache-2.0
+rpm:
+  buildhost: reproducible
 # The binary is statically linked. Only the C library for replicated memory needs glibc, so glibc is recommended and not required.
 overrides:
   deb:

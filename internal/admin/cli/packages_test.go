@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -55,23 +56,37 @@ func TestVersionsOfPackagesSort(t *testing.T) {
 			t.Errorf("%s is %s, want %s", described, got, want)
 		}
 	}
-	if got := version("d737c06"); !strings.HasPrefix(got, "0.0~git") || !strings.HasSuffix(got, ".d737c06") {
+	if got := version("1.0.0-dev.d737c06"); !strings.HasPrefix(got, "1.0.0~dev.") || !strings.HasSuffix(got, ".d737c06") {
 		t.Errorf("a commit without a tag is %s", got)
 	}
 }
 
-func TestCommitsOfOneDaySortInTheirOrder(t *testing.T) {
+func TestEachCommitHasALaterVersion(t *testing.T) {
 	script, err := filepath.Abs("../../../contrib/packages/version")
 	if _, missing := exec.LookPath("dpkg"); err != nil || missing != nil {
 		t.Skip("needs dpkg")
 	}
 	repository := t.TempDir()
 	earlier := "0.0~git20261226.34251dde" // a released version
-	for _, commit := range []struct{ at, hash string }{{"00:00:01", "fffffff"}, {"00:00:01", "9999999"}, {"09:00:00", "1111111"}} {
-		cmd := exec.Command("sh", "-ec", `git init -q; git -c user.name=test -c user.email=test@example.org commit -q --allow-empty -m next; "$0" "$1"`, script, commit.hash)
-		cmd.Dir, cmd.Env = repository, []string{"PATH=" + os.Getenv("PATH"), "GIT_COMMITTER_DATE=2026-12-26T" + commit.at + "Z"}
+	for _, step := range []struct{ at, change, program string }{
+		{"00:00:01", "git init -q; declare 1.0.0-rc1", `1.0.0-rc1-dev\.[0-9a-f]{7}`},
+		{"00:00:01", "commit", `1.0.0-rc1-dev\.[0-9a-f]{7}`},
+		{"09:00:00", "commit; git tag other", `1.0.0-rc1-dev\.[0-9a-f]{7}`},
+		{"09:00:00", "git tag v1.0.0-rc1", `1.0.0-rc1`},
+		{"10:00:00", "declare 1.0.0; git tag v1.0.0", `1.0.0`},
+		{"10:00:00", "echo >>VERSION", `1.0.0-dirty`},
+		{"11:00:00", "declare 1.0.1", `1.0.1-dev\.[0-9a-f]{7}`},
+		{"11:00:00", "git tag v1.0.1; commit", `1.0.1-1-g[0-9a-f]{7}`},
+	} {
+		cmd := exec.Command("sh", "-ec", `commit() { git -c user.name=test -c user.email=test@example.org commit -q --allow-empty -m next; }
+declare() { echo $1 >VERSION; git add VERSION; commit; }
+`+step.change+`; "$0"; "$0" "$("$0")"`, script)
+		cmd.Dir, cmd.Env = repository, []string{"PATH=" + os.Getenv("PATH"), "GIT_COMMITTER_DATE=2026-12-26T" + step.at + "Z"}
 		out, err := cmd.Output()
-		later := strings.TrimSpace(string(out))
+		program, later, _ := strings.Cut(strings.TrimSpace(string(out)), "\n")
+		if !regexp.MustCompile("^" + step.program + "$").MatchString(program) {
+			t.Errorf("after %s, the program reports %q, want %s", step.change, program, step.program)
+		}
 		if err != nil || exec.Command("dpkg", "--compare-versions", earlier, "lt", later).Run() != nil {
 			t.Errorf("%q does not sort after %q (%v)", later, earlier, err)
 		}

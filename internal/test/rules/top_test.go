@@ -15,7 +15,7 @@ func TestNothingStrangeStandsAtTheTop(t *testing.T) {
 	if err != nil {
 		t.Skip("not a clone: ", err)
 	}
-	known := strings.Fields(".ci .gitignore LICENSE Makefile README.md cluster cmd contrib docs failover go.mod go.sum internal netid replication")
+	known := strings.Fields(".ci .gitignore LICENSE Makefile README.md SECURITY.md VERSION cluster cmd contrib docs failover go.mod go.sum internal netid replication")
 	for name := range strings.Lines(string(out)) {
 		if name = strings.TrimSpace(name); !slices.Contains(known, name) {
 			t.Errorf("%s stands at the top of the tree", name)
