@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -33,14 +34,46 @@ func linkedPages(name, content string) (out []string) {
 	return out
 }
 
-func TestHandWrittenPagesAreShort(t *testing.T) {
-	const limit = 2500
+func TestTheUserManualIsShort(t *testing.T) {
+	const pageLimit, totalLimit = 2500, 65000
+	total := 0
 	for name, content := range manualPages(t) {
 		generated := slices.ContainsFunc(generatedPages, func(p string) bool { return name == "docs/reference/"+p+".md" })
 		internal := slices.ContainsFunc(internalPages, func(p string) bool { return within(name, p) })
-		if words := len(strings.Fields(content)); words > limit && !generated && !internal {
-			t.Errorf("%s has %d words, more than %d: split it by topic", name, words, limit)
+		if generated || internal {
+			continue
 		}
+		words := len(strings.Fields(content))
+		if total += words; words > pageLimit {
+			t.Errorf("%s has %d words, more than %d: split it by topic", name, words, pageLimit)
+		}
+	}
+	t.Logf("%d words", total)
+	if total > totalLimit {
+		t.Errorf("the pages for users have %d words, more than %d: remove repetition, or move mechanisms to docs/internals", total, totalLimit)
+	}
+}
+
+func TestTheManualShowsTheDeclaredVersion(t *testing.T) {
+	declared, err := os.ReadFile(root + "VERSION")
+	if err != nil {
+		t.Fatal(err)
+	}
+	want, _, _ := strings.Cut(strings.TrimSpace(string(declared)), "-") // a release candidate has the manual of its release
+	inScreenOrFileName := regexp.MustCompile(`(?m)^    \w+ +(?:node|witness) .* (\d+\.\d+\.\d+)$|hanode[_-](\d+\.\d+\.\d+)`)
+	pages, seen := manualPages(t), 0
+	for name, content := range pages {
+		for _, m := range inScreenOrFileName.FindAllStringSubmatch(content, -1) {
+			if seen++; m[1]+m[2] != want {
+				t.Errorf("%s shows version %s, and the file VERSION declares %s", name, m[1]+m[2], want)
+			}
+		}
+	}
+	if seen < 3 {
+		t.Errorf("only %d versions were found", seen)
+	}
+	if _, entries, _ := strings.Cut(pages["docs/CHANGELOG.md"], "\n## "); !strings.HasPrefix(entries, want) {
+		t.Errorf("the changelog does not begin with version %s", want)
 	}
 }
 
