@@ -44,7 +44,7 @@ protected again. The command stops at the first error and prints a remedy. Run i
 By default, SSH connects to each member's advertised address as the current user. An argument such
 as admin@ADDRESS or NAME.example changes this for all members; ADDRESS and NAME are replaced with
 each member's values. An argument such as b=admin@10.1.0.12 applies to one member.`,
-		Example: "  hanode upgrade run --ssh\n  hanode upgrade run --ssh --package hanode_0.2.0_amd64.deb\n  hanode upgrade run --ssh admin@ADDRESS w=pi@10.0.0.13",
+		Example: "  hanode upgrade run --ssh\n  hanode upgrade run --ssh --package hanode_VERSION_amd64.deb\n  hanode upgrade run --ssh admin@ADDRESS w=pi@10.0.0.13",
 		RunE: cli.Run(func(ctx context.Context, args []string) error {
 			o.machines = args
 			return runUpgrade(ctx, e, o)
@@ -362,9 +362,14 @@ func (r *rollout) tidy(ctx context.Context, st *api.Status) {
 
 // stopped is the end of a rollout at a member whose new version does not come up.
 func (r *rollout) stopped(m *upgrading, why string) error {
-	unit, path := ssh.Unit(m.role), m.facts.Programs[ssh.Unit(m.role)].Path
+	unit := ssh.Unit(m.role)
+	program := m.facts.Programs[unit]
+	restore := "mv " + program.Path + ".previous " + program.Path + " &&"
+	if program.Version == r.version && !program.Before { // it was installed before this command ran, so no old program was saved
+		restore = "install the previous version, and run"
+	}
 	return &api.Error{Code: api.CodeFailed, What: m.name + " did not restart with version " + r.version + "; the remaining members were not upgraded", Why: why,
-		Do: "on " + m.name + ": journalctl -u " + unit + " -n 50. To roll back that member: mv " + path + ".previous " + path + " && systemctl restart " + unit + ". To resume the upgrade: " + r.command()}
+		Do: "on " + m.name + ": journalctl -u " + unit + " -n 50. To roll back that member: " + restore + " systemctl restart " + unit + ". To resume the upgrade: " + r.command()}
 }
 
 // ready waits until a member runs a version ("": any), and nothing stands in the way of the next restart.

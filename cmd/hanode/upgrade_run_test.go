@@ -1,8 +1,10 @@
 package main
 
 import (
+	"strings"
 	"testing"
 
+	"github.com/hanode/hanode/internal/admin/ssh"
 	"github.com/hanode/hanode/internal/api"
 )
 
@@ -93,5 +95,23 @@ func TestAnUpgradeDoesNotBlameTheFailoverLimitForAFailedService(t *testing.T) {
 		{Name: "db", State: api.StateFailed, Protection: api.Down, ProtectionReasons: []string{api.ReasonHeld}, Nodes: []string{"a", "b"}}}}
 	if got := unready(st, false); got.Do != "hanode explain db" {
 		t.Errorf("got %+v", got)
+	}
+}
+
+func TestTheRollbackAdviceNamesOnlyAProgramThatWasSaved(t *testing.T) {
+	const move, install = "mv /usr/bin/hanode.previous /usr/bin/hanode && systemctl restart hanode", "install the previous version, and run systemctl restart hanode"
+	for name, c := range map[string]struct {
+		found ssh.Program
+		want  string
+	}{
+		"installed by this run":       {ssh.Program{Version: "1"}, move},
+		"installed by an earlier run": {ssh.Program{Version: "2", Before: true}, move},
+		"installed from a repository": {ssh.Program{Version: "2"}, install},
+	} {
+		c.found.Path = "/usr/bin/hanode"
+		m := &upgrading{name: "b", role: "node", facts: &ssh.Facts{Programs: map[string]ssh.Program{"hanode": c.found}}}
+		if got := api.AsError((&rollout{version: "2"}).stopped(m, "")).Do; !strings.Contains(got, c.want) {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
 	}
 }
