@@ -106,7 +106,7 @@ packages: ## Build deb and rpm packages in dist/ (ARCH=amd64 or arm64)
 	  STAGE=. ARCH=$(ARCH) GLIBC=$${glibc:-2.17} VERSION=$$v GOARCH=$(HOSTARCH) $(NFPM) package -f $(CURDIR)/contrib/packages/$$p.yaml -p $$f -t .. || exit 1; done; done
 	rm -rf $(STAGE)
 
-release: ## Build reproducible programs and packages in dist/, and with KEY signed repositories
+release: ## Build a release in dist/, signed if KEY is given
 	@GO='$(GO)' contrib/packages/release '$(DIST)' '$(KEY)'
 
 man: bin/hanode ## Write the manual pages to bin/man

@@ -112,7 +112,7 @@ func checkSBOM(t *testing.T, program, version string) {
 
 // The second build has another path, host name, time, time zone, umask and environment, an empty compiler cache, a tag and a stray file.
 func (r *releaseRig) checkReproducible(t *testing.T) {
-	r.sh(t, `umask 077; git clone -q first second; cd second; git tag "v$1"; echo stray >docs/stray.md
+	r.sh(t, `umask 077; git clone -q first second; cd second; git tag "v$1"; echo stray >docs/$1.md
 TZ=Asia/Tokyo GOAMD64=v3 CFLAGS=-O0 GOCACHE="$PWD/../cache" unshare --uts sh -ec 'hostname elsewhere; make release'
 diff "../dist/$1/SHA256SUMS" "dist/$1/SHA256SUMS"`, r.version)
 }
