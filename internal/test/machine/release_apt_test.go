@@ -135,8 +135,8 @@ mv dist/hanode_*.deb ../hanode.deb; mv dist/hanode-witness_*.deb ../hanode-witne
 	r.runsEverywhere(s)
 
 	events := s.a.Sh("hanode events -n 1000 --json")
-	if strings.Contains(events, `"kind":"failover"`) || !strings.Contains(events, `"kind":"switchover"`) {
-		t.Errorf("want switchovers and no failover:\n%s", events)
+	if strings.Count(events, `"kind":"granted"`) != 2 || !strings.Contains(events, "log moved from a to b, epoch 2: b took over from a at the request of root") {
+		t.Errorf("want the first start, one switchover and no failover:\n%s", events)
 	}
 	for _, m := range []*Machine{s.a, s.b} {
 		s.a.Sh("hanode switchover log --to " + m.Name + " --yes || hanode wait log --for protected")

@@ -209,7 +209,7 @@ var table = []entry{
 	// Whole machines
 	{suite, "packages", "10 min", "The packages of amd64 and arm64", "a cross compiler, qemu-user, rpm", []step{
 		{env: "HANODE_PACKAGES=1", packages: "./internal/admin/cli", run: "TestPackagesOfBothArchitectures", timeout: "1h"}}},
-	{suite, "release", "15 min", "Reproducible builds, and installation and upgrade from the signed repositories",
+	{suite, "release", "20 min", "Reproducible builds, and installation and upgrade from the signed repositories",
 		history + ", " + containers + ", a cross compiler, gnupg, apt-utils, rpm, createrepo-c, dnf", []step{
 			{env: "HANODE_MACHINES=1", packages: machine, run: "^TestRelease$", timeout: "1h"}}},
 	{suite, "machines", "1 h", "Units, installation and upgrades in containers with systemd", containers, []step{
