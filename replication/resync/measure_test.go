@@ -137,6 +137,66 @@ func daemon(t *testing.T, dir, path string) string {
 	}
 }
 
+const (
+	largeFiles = 64
+	filledAt   = 1e18
+)
+
+// randomTree makes a tree of large files with random content.
+func randomTree(t *testing.T, dir string, rnd *rand.ChaCha8) *Tree {
+	tr, b := newTree(t, dir), make([]byte, 1<<20)
+	must(t, tr.Settle())
+	for i := range largeFiles {
+		id := FileID(2 + i)
+		do(t, tr, replication.Op{Kind: replication.Create, ID: id, Parent: 1, Name: fmt.Sprint("f", i), Mode: fileMode})
+		for off := range *mega / largeFiles {
+			rnd.Read(b)
+			do(t, tr, replication.Op{Kind: replication.Write, ID: id, Off: int64(off) << 20, Data: b, Time: filledAt})
+		}
+	}
+	return tr
+}
+
+// TestMeasureFirstCopy compares initial syncs to tmpfs and to the disk of the temporary directory. The two systems take turns.
+// Each is timed until a syncfs of its copy returns, because a replica becomes consistent only then.
+func TestMeasureFirstCopy(t *testing.T) {
+	if _, err := exec.LookPath("rsync"); *measure == "" || err != nil {
+		t.Skip("runs in make bench NAME=first-copy, and needs rsync")
+	}
+	memory := scratch(t)
+	f := &figures{t: t, of: map[string][]float64{}}
+	from := randomTree(t, memory+"/a", rand.NewChaCha8([32]byte{1}))
+	url := daemon(t, memory, memory+"/a/tree")
+	parts := &figures{t: t, of: map[string][]float64{}} // the times without the sync are not reported
+	systems := [2]func(dir string){
+		func(dir string) {
+			to := newTree(t, dir)
+			parts.ours("", from, to, true)
+			must(t, to.Sync(), to.Close())
+		},
+		func(dir string) {
+			parts.rsync("", url, dir+"/")
+			must(t, exec.Command("sync", "-f", dir).Run())
+		},
+	}
+	for _, on := range []struct{ name, dir string }{{"first copy to tmpfs", memory}, {"first copy to disk", t.TempDir()}} {
+		for round := range *rounds {
+			var took [2]float64
+			for _, i := range []int{round % 2, 1 - round%2} {
+				must(t, exec.Command("sync", "-f", on.dir).Run())
+				start := time.Now()
+				systems[i](on.dir + "/copy")
+				took[i] = time.Since(start).Seconds()
+				must(t, os.RemoveAll(on.dir+"/copy"))
+			}
+			f.add("hanode", on.name, "s", took[0])
+			f.add("rsync", on.name, "s", took[1])
+			f.add("hanode / rsync", on.name, "speed", took[1]/took[0])
+		}
+	}
+	f.write(*measure)
+}
+
 // TestMeasure is `make bench-resync`.
 func TestMeasure(t *testing.T) {
 	if *measure == "" {
@@ -144,28 +204,9 @@ func TestMeasure(t *testing.T) {
 	}
 	disk := scratch(t)
 	f := &figures{t: t, of: map[string][]float64{}}
-	from := newTree(t, disk+"/a")
-	must(t, from.Settle())
-	rnd := rand.New(rand.NewPCG(1, 1))
-	b := make([]byte, 1<<20)
-	random := func(b []byte) []byte {
-		for i := 0; i < len(b); i += 8 {
-			v := rnd.Uint64()
-			for k := range min(8, len(b)-i) {
-				b[i+k] = byte(v >> (8 * k))
-			}
-		}
-		return b
-	}
-	const files = 64
-	clock := int64(1e18)
-	for i := range files {
-		id := FileID(2 + i)
-		do(t, from, replication.Op{Kind: replication.Create, ID: id, Parent: 1, Name: fmt.Sprint("f", i), Mode: fileMode})
-		for off := 0; off < *mega/files; off++ {
-			do(t, from, replication.Op{Kind: replication.Write, ID: id, Off: int64(off) << 20, Data: random(b), Time: clock})
-		}
-	}
+	rnd := rand.NewChaCha8([32]byte{1})
+	pick, b, clock := rand.New(rnd), make([]byte, blockSize), int64(filledAt)
+	from := randomTree(t, disk+"/a", rnd)
 	_, err := exec.LookPath("rsync")
 	withRsync := err == nil
 	url := ""
@@ -189,7 +230,8 @@ func TestMeasure(t *testing.T) {
 		}
 		clock += 1e9
 		for range *mega * 256 / 100 {
-			do(t, from, replication.Op{Kind: replication.Write, ID: FileID(2 + rnd.IntN(files)), Off: int64(rnd.IntN(*mega/files*256)) * blockSize, Data: random(b[:blockSize]), Time: clock})
+			rnd.Read(b)
+			do(t, from, replication.Op{Kind: replication.Write, ID: FileID(2 + pick.IntN(largeFiles)), Off: int64(pick.IntN(*mega/largeFiles*256)) * blockSize, Data: b, Time: clock})
 		}
 		must(t, from.FlushTimes())
 		r := f.ours("1 % of blocks changed", from, to, false)

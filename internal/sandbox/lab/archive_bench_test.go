@@ -3,6 +3,7 @@ package lab
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -39,21 +40,44 @@ type rewindBench struct {
 	fsyncsUs map[string][]int
 }
 
-// TestMeasureRewind reports, and fails only if a step does. HANODE_BENCH_REWIND has the seconds of a turn, and the database's MiB.
-func TestMeasureRewind(t *testing.T) {
-	var seconds, mib int
+// benchSize reads HANODE_BENCH_REWIND, which has the seconds of a turn and the database's MiB.
+func benchSize(t *testing.T) (turn time.Duration, mib int) {
+	var seconds int
 	if _, err := fmt.Sscan(os.Getenv("HANODE_BENCH_REWIND"), &seconds, &mib); err != nil {
-		t.Skip("run by: make bench-rewind")
+		t.Skip("run by: make bench NAME=rewind")
 	}
+	return time.Duration(seconds) * time.Second, mib
+}
+
+// newRewindBench creates the database, without an archive.
+func newRewindBench(t *testing.T, turn time.Duration, mib int) *rewindBench {
+	b := &rewindBench{debianPostgres: newDebianPostgres(t, func(*debianPostgres) string { return "" }, "python3", "curl"), turn: turn, fsyncsUs: map[string][]int{}}
+	b.fill(mib)
+	return b
+}
+
+// TestMeasureRewind reports, and fails only if a step does.
+func TestMeasureRewind(t *testing.T) {
+	turn, mib := benchSize(t)
 	// The subtests must not run at the same time, so each has a parent that waits for it.
 	alone := func(name string, f func(*testing.T)) { t.Run(name, func(t *testing.T) { t.Run("on", f) }) }
 	alone("postgresql", func(t *testing.T) {
-		b := &rewindBench{debianPostgres: newDebianPostgres(t, func(*debianPostgres) string { return "" }, "python3", "curl"), turn: time.Duration(seconds) * time.Second, fsyncsUs: map[string][]int{}}
-		b.fill(mib)
+		b := newRewindBench(t, turn, mib)
+		b.calibrate()
 		b.measureWriters()
 		b.measureRewindTo(mib)
 	})
 	alone("takeover", measureTakeover)
+}
+
+// TestMeasureRewindTo measures only the command rewind to.
+func TestMeasureRewindTo(t *testing.T) {
+	turn, mib := benchSize(t)
+	b := newRewindBench(t, turn, mib)
+	b.checkpoint()
+	b.setArchive(true)
+	b.recorded("start")
+	b.measureRewindTo(mib)
 }
 
 func (b *rewindBench) setArchive(on bool) {
@@ -78,7 +102,7 @@ func (b *rewindBench) setArchive(on bool) {
 	}
 }
 
-// fill creates the database without an archive, and finds the rate of transactions.
+// fill creates the database without an archive.
 func (b *rewindBench) fill(mib int) {
 	spec, err := os.ReadFile(filepath.Join(b.shared, "spec.hcl"))
 	must(b.T, err)
@@ -88,6 +112,10 @@ func (b *rewindBench) fill(mib int) {
 	began := time.Now()
 	b.sh(hostA, fmt.Sprintf("cd %s; head -c 1M /dev/urandom >probe; head -c 128M /dev/urandom >random; ", b.dir)+asPostgres(b.bin+"/pgbench -q -i -s "+strconv.Itoa(max(mib/15, 1))))
 	b.Logf("created a database of %s in %v", b.psql("select pg_size_pretty(pg_database_size('postgres'))"), time.Since(began).Round(time.Second))
+}
+
+// calibrate finds the rate of transactions.
+func (b *rewindBench) calibrate() {
 	b.tps = 150
 	for _, d := range []time.Duration{b.turn / 3, b.turn} { // full-page writes make the rate depend on the length of a turn
 		b.checkpoint()
@@ -214,11 +242,33 @@ func (b *rewindBench) measureRewindTo(mib int) {
 	b.ok(hostA, "rewind", "close", "db")
 	began = time.Now()
 	out := decodeInto[api.Outcome](b.jobBed, hostA, "rewind", "to", "db", "before-update", "--yes")
-	b.Logf("RESULT rewind to, %d MB in %d files: %v until the service has started (target 30 s for 500 MB)", out.Rewound.Bytes/1e6, out.Rewound.Files, time.Since(began).Round(100*time.Millisecond))
+	took := time.Since(began)
 	b.until("PostgreSQL accepts connections", func() bool { return b.sh(hostA, b.bin+"/pg_isready -q && echo up || true") == "up" })
 	if got := b.psql(sum); got != want {
 		b.Errorf("the sum of the accounts is %s after the rewind, want %s", got, want)
 	}
+	copies := []time.Duration{b.copyAndSync(out.Rewound.Bytes), b.copyAndSync(out.Rewound.Bytes), b.copyAndSync(out.Rewound.Bytes)}
+	slices.Sort(copies)
+	b.Logf("RESULT rewind to, %d MB in %d files: %v until the service has started, or %.1f times the median of cp and sync %v (target 3)",
+		out.Rewound.Bytes/1e6, out.Rewound.Files, took.Round(100*time.Millisecond), took.Seconds()/copies[1].Seconds(), copies)
+}
+
+// copyAndSync returns how long it takes to copy a cached file of this size and to sync the copy, on the disk that the nodes use.
+func (b *rewindBench) copyAndSync(size int64) time.Duration {
+	dir, err := os.MkdirTemp("", "hanode-copy-")
+	must(b.T, err)
+	defer os.RemoveAll(dir)
+	run := func(script string) {
+		cmd := exec.Command("sh", "-ec", script)
+		cmd.Dir = dir
+		if out, err := cmd.CombinedOutput(); err != nil {
+			b.Fatalf("%s: %v: %s", script, err, out)
+		}
+	}
+	run(fmt.Sprintf("head -c %d /dev/urandom >from; sync -f from", size))
+	began := time.Now()
+	run("cp --reflink=never from to; sync to")
+	return time.Since(began).Round(time.Millisecond)
 }
 
 // measureTakeover switches a small service over to a node that is idle, and to one that runs a drill, in turns.

@@ -269,6 +269,10 @@ var table = []entry{
 		"postgresql, python3, 15 GiB in the temporary directory", []step{
 			{packages: archive, run: "^TestMeasureOpen$", flags: "-measure 24h"},
 			{env: `HANODE_JOBS=1 HANODE_BENCH_REWIND="${TURN:-30} ${MIB:-1024}"`, packages: lab, run: "^TestMeasureRewind$"}}},
+	{bench, "rewind-to", "5 min", "A rewind of PostgreSQL, compared with cp and sync", "postgresql, python3, 15 GiB in the temporary directory", []step{
+		{env: `HANODE_JOBS=1 HANODE_BENCH_REWIND="0 ${MIB:-1024}"`, packages: lab, run: "^TestMeasureRewindTo$"}}},
+	{bench, "first-copy", "3 min", "The initial sync to tmpfs and to disk, compared with rsync", "rsync", []step{
+		{packages: resync, run: "^TestMeasureFirstCopy$", flags: `-measure "$(abs "${OUT:-bench-first-copy.json}")" -rounds ${RUNS:-5} -mib ${MIB:-1024}`}}},
 	{bench, "resync", "30 min", "Resync, compared with rsync", "rsync", []step{
 		{packages: resync, run: "^TestMeasure$", timeout: "60m", flags: `-measure "$(abs "${OUT:-bench-resync.json}")" ` +
 			"-rounds ${RUNS:-5} -mib ${MIB:-1024} -many ${MANY:-1000000}"}}},
