@@ -383,6 +383,7 @@ func (c *contents) takeBatch(first answer, waiting chan answer) error {
 	}
 	for _, a := range batch {
 		err := c.take(a)
+		releaseData(a.data)
 		c.t.backlog.Release(a.memory())
 		if err != nil {
 			return err

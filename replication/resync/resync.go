@@ -167,7 +167,7 @@ type link struct {
 	mu   sync.Mutex
 	more sync.Cond
 	room sync.Cond
-	buf  []byte
+	buf  []byte // space for the head of a frame, and the messages that wait to be sent
 	err  error
 	done bool
 
@@ -175,7 +175,7 @@ type link struct {
 }
 
 func newLink(ch Channel, most int) *link {
-	l := &link{ch: ch, most: most}
+	l := &link{ch: ch, most: most, buf: make([]byte, frameHead)}
 	l.more.L, l.room.L = &l.mu, &l.mu
 	return l
 }
@@ -216,23 +216,24 @@ func (l *link) finish() {
 
 // send sends what is posted until finish or fail.
 func (l *link) send() error {
-	var frame []byte
+	spare := make([]byte, frameHead)
 	for {
 		l.mu.Lock()
-		for len(l.buf) == 0 && l.err == nil && !l.done {
+		for len(l.buf) == frameHead && l.err == nil && !l.done {
 			l.more.Wait()
 		}
-		if l.err != nil || len(l.buf) == 0 {
+		if l.err != nil || len(l.buf) == frameHead {
 			defer l.mu.Unlock()
 			return l.err
 		}
 		out := l.buf
-		l.buf = nil
+		l.buf, spare = spare[:frameHead], out
 		l.room.Broadcast()
 		l.mu.Unlock()
-		for len(out) > 0 {
-			n := whole(out, MaxFrame-frameHead)
-			frame = seal(frame[:0], out[:n])
+		for len(out) > frameHead { // the head of each later frame overwrites the end of the one that was sent before it
+			n := whole(out[frameHead:], MaxFrame-frameHead)
+			frame := out[:frameHead+n]
+			putHead(frame)
 			if err := l.ch.Send(frame); err != nil {
 				err = fmt.Errorf("cannot send to the resync peer: %w", err)
 				l.fail(err)

@@ -196,6 +196,23 @@ func (m *message) memory() int64 {
 	return int64(n)
 }
 
+// spareData holds buffers for full messages of content, which make up nearly all of a large transfer.
+var spareData = sync.Pool{New: func() any { return new([dataMost]byte) }}
+
+// keepData copies content out of its frame. The caller passes the copy to releaseData after its last use.
+func keepData(data []byte) []byte {
+	if len(data) != dataMost {
+		return append([]byte(nil), data...)
+	}
+	return append(spareData.Get().(*[dataMost]byte)[:0], data...)
+}
+
+func releaseData(data []byte) {
+	if len(data) == dataMost {
+		spareData.Put((*[dataMost]byte)(data))
+	}
+}
+
 // receive passes a response to the goroutine that sent the request, which releases its part of the backlog.
 func (t *target) receive(m message) (bool, error) {
 	switch m.kind {
@@ -231,7 +248,7 @@ func (t *target) receive(m message) (bool, error) {
 		if t.backlog.Acquire(t.ctx, m.memory()) != nil {
 			return true, nil
 		}
-		m.data = append([]byte(nil), m.data...)
+		m.data = keepData(m.data)
 		return false, t.content.answer(m)
 	}
 	return false, fmt.Errorf("%w: unexpected message of type %d from the source", ErrFrame, m.kind)

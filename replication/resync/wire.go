@@ -106,10 +106,15 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 var ErrFrame = errors.New("invalid resync frame")
 
 func seal(b, body []byte) []byte {
-	b = append(b, 0, 0, 0, 0)
-	b = append(append(b, magic...), body...)
-	binary.LittleEndian.PutUint32(b, crc32.Checksum(b[4:], castagnoli))
+	b = append(append(b, make([]byte, frameHead)...), body...)
+	putHead(b)
 	return b
+}
+
+// putHead fills in the first frameHead bytes of a frame.
+func putHead(frame []byte) {
+	copy(frame[4:], magic)
+	binary.LittleEndian.PutUint32(frame, crc32.Checksum(frame[4:], castagnoli))
 }
 
 func unseal(b []byte) ([]byte, error) {
