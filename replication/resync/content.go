@@ -37,6 +37,7 @@ type comparing struct {
 type request struct {
 	*comparing
 	off, len int64
+	received int64         // bytes of content; only the writer of the request uses it
 	holeEnd  *atomic.Int64 // shared by the requests of a span: the highest offset that the source has named as that of its next data
 }
 
@@ -392,6 +393,10 @@ func (c *contents) takeBatch(first answer, waiting chan answer) error {
 	return nil
 }
 
+// writeBehindFrom is how much content a request must bring for its writeback to start at once. The disk then works during the transfer.
+// Small files and scattered blocks are left to the final sync, which merges their writes.
+const writeBehindFrom = chunkBlocks * blockSize / 2
+
 func (c *contents) take(a answer) error {
 	if c.t.ctx.Err() != nil {
 		return nil
@@ -409,6 +414,9 @@ func (c *contents) take(a answer) error {
 		}
 		return c.put(a)
 	}
+	if a.r.received >= writeBehindFrom {
+		c.t.t.StartWriteback(a.r.id, a.r.off, a.r.len)
+	}
 	c.done.Add(a.r.len)
 	c.window.Release(c.weight(a.r))
 	for end := a.r.holeEnd.Load(); end < a.off && !a.r.holeEnd.CompareAndSwap(end, a.off); {
@@ -420,6 +428,7 @@ func (c *contents) take(a answer) error {
 // put writes what differs.
 func (c *contents) put(a answer) error {
 	a.r.changed.Store(true)
+	a.r.received += int64(len(a.data))
 	c.written.Add(int64(len(a.data)))
 	return c.t.apply(a.operation())
 }

@@ -163,13 +163,18 @@ func (t *Tree) WriteBehind() {
 	}
 	t.unsynced.mu.Unlock()
 	for _, s := range due {
-		n, err := t.acquire(s.id)
-		if err != nil {
-			continue
-		}
-		if fd, err := t.dataFd(n); err == nil {
-			_ = unix.SyncFileRange(fd, s.from, s.to-s.from, unix.SYNC_FILE_RANGE_WRITE)
-		}
-		t.release(n)
+		t.StartWriteback(s.id, s.from, s.to-s.from)
+	}
+}
+
+// StartWriteback is WriteBehind for one range of a file. It makes nothing durable.
+func (t *Tree) StartWriteback(id FileID, off, length int64) {
+	n, err := t.acquire(id)
+	if err != nil {
+		return
+	}
+	defer t.release(n)
+	if fd, err := t.dataFd(n); err == nil {
+		_ = unix.SyncFileRange(fd, off, length, unix.SYNC_FILE_RANGE_WRITE)
 	}
 }
