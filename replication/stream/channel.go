@@ -20,6 +20,12 @@ const (
 	creditEvery = leastWindow / 4
 )
 
+// fullChunk is the payload of a chunk that is a whole number of TLS records together with its head.
+const fullChunk = maxChunk - frameHead
+
+// spareChunks holds buffers for full chunks, which make up nearly all of a large transfer.
+var spareChunks = sync.Pool{New: func() any { return new([fullChunk]byte) }}
+
 // sentChunk is a chunk that has not been credited completely.
 type sentChunk struct {
 	end      uint64 // the value of channel.sent after it
@@ -34,7 +40,8 @@ type channel struct {
 	cond sync.Cond
 
 	in           [][]byte // chunks that were received and not read
-	buffered     int      // bytes in them
+	taken        int      // bytes of the first one that were read
+	buffered     int      // unread bytes in them
 	ended        bool     // the other side has said that its walk is over
 	lost         bool     // the connection has ended
 	end          uint64
@@ -59,7 +66,7 @@ func newChannel(w *wire) *channel {
 func (c *channel) Write(p []byte) (n int, err error) {
 	b := make([]byte, frameHead, frameHead+min(len(p), maxChunk))
 	for len(p) > 0 {
-		k := min(len(p), maxChunk-frameHead) // with its head, a whole number of TLS records
+		k := min(len(p), fullChunk)
 		c.mu.Lock()
 		for c.err == nil && !c.ended && c.sent-c.credited+uint64(k) > c.window {
 			c.cond.Wait()
@@ -101,9 +108,12 @@ func (c *channel) Read(p []byte) (int, error) {
 		c.mu.Unlock()
 		return 0, io.EOF
 	}
-	n := copy(p, c.in[0])
-	if c.in[0] = c.in[0][n:]; len(c.in[0]) == 0 {
-		c.in[0], c.in = nil, c.in[1:]
+	n := copy(p, c.in[0][c.taken:])
+	if c.taken += n; c.taken == len(c.in[0]) {
+		if c.taken == fullChunk {
+			spareChunks.Put((*[fullChunk]byte)(c.in[0]))
+		}
+		c.in[0], c.in, c.taken = nil, c.in[1:], 0
 	}
 	c.buffered -= n
 	c.read += uint64(n)
@@ -133,8 +143,11 @@ func (c *channel) receive(w *wire, h head) error {
 		if w.plainLen(h) > room {
 			return fmt.Errorf("%w: the resync data exceeds the receive window", errFrame)
 		}
+		if w.plainLen(h) == fullChunk {
+			b = spareChunks.Get().(*[fullChunk]byte)[:]
+		}
 		var err error
-		if b, err = w.payload(h, nil); err != nil {
+		if b, err = w.payload(h, b); err != nil {
 			return err
 		}
 	}
@@ -193,7 +206,7 @@ func (c *channel) awaitEnd() (uint64, error) {
 func (c *channel) rewind() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.in, c.buffered, c.ended = nil, 0, false
+	c.in, c.taken, c.buffered, c.ended = nil, 0, 0, false
 }
 
 // awaitOther waits until the other side has ended too, or the connection has, whatever is still on its way.
