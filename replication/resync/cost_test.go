@@ -21,7 +21,7 @@ func largeFile(t *testing.T, dir string, mib int) *Tree {
 	return tr
 }
 
-func TestAFirstCopyReusesItsBuffers(t *testing.T) {
+func TestAFirstCopyAllocatesLittle(t *testing.T) {
 	const mib = 128
 	disk := scratch(t)
 	from, to := largeFile(t, disk+"/a", mib), newTree(t, disk+"/b")

@@ -11,7 +11,7 @@ import (
 	"github.com/hanode/hanode/cluster"
 )
 
-func TestAChannelReusesTheBuffersOfItsChunks(t *testing.T) {
+func TestAChannelAllocatesLittleForItsChunks(t *testing.T) {
 	const mib = 64
 	var sides [2]*channel
 	a, b := net.Pipe()
