@@ -64,6 +64,7 @@ make -C first release DIST="$PWD/dist" KEY="$PWD/secret.asc"`, source)
 	t.Run("dnf", r.checkDNF)
 	t.Run("apt and the quick start", r.checkQuickStart)
 	t.Run("upgrade from b047245f", r.checkUpgrade)
+	t.Run("the next version", r.checkNextVersion)
 }
 
 func (r *releaseRig) checkFiles(t *testing.T) {
@@ -79,12 +80,12 @@ func (r *releaseRig) checkFiles(t *testing.T) {
 			base := filepath.Join(dir, name+"_"+r.version)
 			program := base + "_linux_" + arch
 			r.sh(t, `dpkg-deb --fsys-tarfile "$1" | tar -xO "./usr/bin/$2" | cmp - "$3"`, base+"_"+arch+".deb", name, program)
-			checkSBOM(t, program, r.version)
+			checkSBOM(t, program, r.version, arch)
 		}
 	}
 }
 
-func checkSBOM(t *testing.T, program, version string) {
+func checkSBOM(t *testing.T, program, version, arch string) {
 	t.Helper()
 	type component struct{ Name, Version string }
 	var sbom struct {
@@ -93,6 +94,9 @@ func checkSBOM(t *testing.T, program, version string) {
 	}
 	text, err := os.ReadFile(program + ".cdx.json")
 	require(t, err)
+	if got := strings.Count(string(text), "goarch="); got == 0 || got != strings.Count(string(text), "goarch="+arch) {
+		t.Errorf("the SBOM of %s does not describe %s", program, arch)
+	}
 	require(t, json.Unmarshal(text, &sbom))
 	info, err := buildinfo.ReadFile(program)
 	require(t, err)
@@ -120,14 +124,28 @@ diff "../dist/$1/SHA256SUMS" "dist/$1/SHA256SUMS"`, r.version)
 func (r *releaseRig) checkRefusals(t *testing.T) {
 	const release = `make -C third release DIST="$PWD/dist" `
 	r.sh(t, "git clone -q first third; cp -a dist before")
-	r.fails(t, release+"KEY=missing@example.org", "neither a file with a secret key nor")
-	r.fails(t, release+`KEY="$PWD/dist/hanode.asc"`, "neither a file with a secret key nor")
+	r.fails(t, release+"KEY=missing@example.org", "neither a file nor")
+	r.fails(t, release+`KEY="$PWD/dist/hanode.asc"`, "contains no secret OpenPGP key")
 	r.fails(t, release+"KEY=example.org", "several secret keys")
 	r.fails(t, release+"KEY=other@example.org", "signed with another key")
+	r.fails(t, `key=$(gpg --with-colons -K release@example.org | awk -F: '$1 == "fpr" { print $10; exit }')
+gpg -q --batch --passphrase '' --quick-add-key $key rsa3072 sign never; `+release+"KEY=$key", "signed with another key or subkey")
 	r.fails(t, "echo >>third/README.md; "+release, "not committed")
 	r.fails(t, `git -C third tag "v$(cat third/VERSION)"; git -C third -c user.name=test -c user.email=test@example.org commit -qam next; `+release, "raise the version")
 	r.fails(t, `git -C third tag -d "v$(cat third/VERSION)"; `+release, "another build of this version")
 	r.sh(t, "diff -r before dist")
+}
+
+func (r *releaseRig) checkNextVersion(t *testing.T) {
+	const pooled = "apt/pool/main/hanode_*_amd64.deb"
+	r.sh(t, `git clone -q first next; echo 99.0.0 >next/VERSION; git -C next -c user.name=test -c user.email=test@example.org commit -qam next
+cp -a dist both; for f in both/`+pooled+`; do echo damage >>$f; done
+make -C next release DIST="$PWD/both" KEY="$PWD/secret.asc"
+for f in dist/`+pooled+`; do cmp $f both/${f#dist/}; done`)
+	if got := r.sh(t, "grep -c ^Version: both/apt/dists/stable/main/binary-arm64/Packages; ls both/dnf/packages | wc -l"); got != "4\n8\n" {
+		t.Errorf("want 4 arm64 debs and 8 rpms of two versions, got\n%s", got)
+	}
+	r.fails(t, `echo damage >>"both/$(cat first/VERSION)/BUILDINFO"; next/contrib/packages/repositories both 99.0.0 release@example.org`, "is damaged")
 }
 
 // checkDNF installs into an empty root with the manual's settings. That root has no shell for the scripts, and no distribution behind it.
