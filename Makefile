@@ -85,7 +85,7 @@ install-libraries: ## Install the C and Python libraries for replicated memory
 	  $(MAKE) -C $$d install CC='$(CC)' PREFIX=$(PREFIX) DESTDIR=$(if $(DESTDIR),$(abspath $(DESTDIR))); \
 	else echo 'The C library was not installed, because the compiler $(CC) is missing.'; fi
 
-NFPM  ?= $(GO) run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.44.2
+NFPM  ?= $(GO) run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.2
 DIST  ?= dist
 STAGE  = $(abspath $(DIST))/stage
 # All files in a package have the time of the commit.
@@ -189,13 +189,13 @@ idle: FORCE
 	@$(SUITES) bench $@
 
 # What the suites shots and access need from npm.
-AXE_VERSION = 4.14.1
+AXE_VERSION = 4.14.2
 AXE_CACHE = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/hanode/axe-$(AXE_VERSION)
 AXE = $(AXE_CACHE)/node_modules/axe-core/axe.min.js
 $(AXE):
 	npm install --no-audit --no-fund --ignore-scripts --prefix $(AXE_CACHE) axe-core@$(AXE_VERSION)
 
-OIDC_VERSION = 9.16.1
+OIDC_VERSION = 9.17.0
 OIDC_CACHE = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/hanode/oidc-provider-$(OIDC_VERSION)
 OIDC = $(OIDC_CACHE)/node_modules/oidc-provider/lib/index.js
 $(OIDC):

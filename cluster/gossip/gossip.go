@@ -9,8 +9,8 @@
 // the cluster's own keyring, and unencrypted ones are refused. Keys are rotated by Add on all members, then Use on all,
 // then Drop on all.
 //
-// memberlist v0.6.0 trusts members that hold a key and a certificate to some degree: a push/pull message with a short
-// version list makes it panic. Alive messages are filtered here before they get that far.
+// memberlist trusts members that hold a key and a certificate to some degree, so alive messages are validated here
+// before it uses them.
 //
 // Callers must call Run; Members is empty before. OnChange and the callbacks must not block.
 package gossip

@@ -212,21 +212,7 @@ func newEnough(ctx context.Context) error {
 // Version returns the major version of the running systemd, or 0 if its version does not begin with a number.
 func Version(ctx context.Context) (int, error) {
 	version, err := ask(ctx, func(ctx context.Context, c *dbus.Conn) (string, error) {
-		type answer struct {
-			version string
-			err     error
-		}
-		got := make(chan answer, 1)
-		go func() { // this call takes no context
-			v, err := c.GetManagerProperty("Version")
-			got <- answer{v, err}
-		}()
-		select {
-		case a := <-got:
-			return a.version, a.err
-		case <-ctx.Done():
-			return "", ctx.Err()
-		}
+		return c.GetManagerPropertyContext(ctx, "Version")
 	})
 	if err != nil {
 		return 0, fmt.Errorf("cannot query the systemd version: %w", err)

@@ -157,6 +157,7 @@ func TestARemoteOperatorHasItsRoleUntilItIsRemoved(t *testing.T) {
 		e.Must(err)
 		synctest.Wait()
 		remote := api.Remote(credential.Dial, member.PassRefused)
+		defer remote.Close()
 		_, err = api.OpPause.Get(e.Context(), remote, api.PauseRequest{Service: "db"})
 		e.Must(err)
 		expect(e, e.a, api.OpDecisions, 0, "ordered_by=alice (remote)")

@@ -405,13 +405,13 @@ func TestTheVersionsThatMustNotMoveAreThePinnedOnes(t *testing.T) {
 		have[path] = v
 	}
 	for path, want := range map[string]string{
-		"github.com/hashicorp/raft":           "v1.7.3",
-		"github.com/hashicorp/raft-boltdb/v2": "v2.3.1",
-		"go.etcd.io/bbolt":                    "v1.5.0",
-		"github.com/hashicorp/memberlist":     "v0.6.0",
-		"github.com/hashicorp/go-metrics":     "v0.6.0",
-		"github.com/mdlayher/arp":             "v0.0.0-20220512170110-6706a2966875",
-		"github.com/mdlayher/ndp":             "v1.1.0",
+		"github.com/hashicorp/raft":           "v1.8.0",
+		"github.com/hashicorp/raft-boltdb/v2": "v2.4.2",
+		"go.etcd.io/bbolt":                    "v1.5.1",
+		"github.com/hashicorp/memberlist":     "v0.7.0",
+		"github.com/hashicorp/go-metrics":     "v0.7.0",
+		"github.com/mdlayher/arp":             "v0.0.0-20260528070854-93566ba168e9",
+		"github.com/mdlayher/ndp":             "v1.2.0",
 		"github.com/hanwen/go-fuse/v2":        "v2.12.1",
 	} {
 		if have[path] != want {

@@ -83,7 +83,7 @@ func TestVerdicts(t *testing.T) {
 	s := &suite{root: t.TempDir(), work: t.TempDir(), cache: t.TempDir(), workers: 2, hang: 10 * time.Second, out: &out}
 	must(t, cmp.Or(os.CopyFS(s.root, os.DirFS("testdata")),
 		os.CopyFS(s.root+"/internal/test/mutation/probe", os.DirFS("../probe")),
-		os.WriteFile(s.root+"/go.mod", []byte("module "+strings.TrimSuffix(module, "/")+"\ngo 1.26\n"), 0o600)))
+		os.WriteFile(s.root+"/go.mod", []byte("module "+strings.TrimSuffix(module, "/")+"\ngo 1.27\n"), 0o600)))
 	mutants, sources, err := instrumentTree(s.root, []string{"shop"})
 	must(t, err)
 	must(t, s.prepare(t.Context(), sources, mutants, []string{"./..."}))
