@@ -23,7 +23,6 @@ type test struct {
 	pkg, name string
 	cluster   bool     // it reaches tier.IsGate, so it does more outside the gate
 	timing    bool     // it reaches tier.IsTiming
-	bubble    bool     // it reaches synctest.Test
 	switches  []string // environment variables and flags without which it skips
 }
 
@@ -44,7 +43,6 @@ type source struct {
 type node struct {
 	references []token.Pos
 	switches   []string
-	bubble     bool // it calls synctest.Test
 }
 
 // loadTests returns all tests of the module in root, ordered by package.
@@ -103,12 +101,8 @@ func (s *source) testsIn(dir string, tier *types.Scope) (found tests, err error)
 		slices.Sort(switches)
 		timing := reached[tier.Lookup("IsTiming").Pos()]
 		s.visit(reached, setup...) // it can set the size of every test
-		bubble := false
-		for pos := range reached {
-			bubble = bubble || s.node(pos).bubble
-		}
 		found = append(found, test{pkg: "./" + pkg, name: name.Name, switches: slices.Compact(switches),
-			cluster: reached[tier.Lookup("IsGate").Pos()], timing: timing, bubble: bubble})
+			cluster: reached[tier.Lookup("IsGate").Pos()], timing: timing})
 	}
 	return found, nil
 }
@@ -201,10 +195,6 @@ func (s *source) node(pos token.Pos) *node {
 		case *ast.Ident:
 			if o := s.info.Uses[x]; o != nil && (o.Pos() < body.Pos() || o.Pos() >= body.End()) {
 				n.references = append(n.references, o.Pos())
-			}
-		case *ast.SelectorExpr:
-			if from, ok := x.X.(*ast.Ident); ok && from.Name == "synctest" && x.Sel.Name == "Test" {
-				n.bubble = true
 			}
 		case *ast.CallExpr:
 			if f, ok := x.Fun.(*ast.SelectorExpr); ok && s.dynamic(f.Sel) {

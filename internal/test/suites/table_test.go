@@ -97,24 +97,13 @@ func TestEveryTestIsInATierOrSuite(t *testing.T) {
 	}
 }
 
-func TestOnlyBubblesRunOnOneCPUUnderTheRaceDetector(t *testing.T) {
-	realTime, bubbles := raceScripts(tests{{pkg: concurrent[0], name: "TestFake", bubble: true}, {pkg: concurrent[0], name: "TestReal"}})
-	if !strings.HasSuffix(realTime, "$race -skip 'Alloc|^(TestFake)$' "+strings.Join(concurrent, " ")) {
-		t.Errorf("the script for real time is:\n%s", realTime)
-	}
-	if !strings.HasSuffix(bubbles, "$race -skip Alloc -cpu 1 -run '^(TestFake)$' "+concurrent[0]) {
-		t.Errorf("the script for bubbles is:\n%s", bubbles)
-	}
-}
-
 func TestTestsAreClassifiedThroughTheirHelpers(t *testing.T) {
 	dir := t.TempDir()
 	err := os.CopyFS(dir, fstest.MapFS{
 		"internal/test/tier/tier.go": {Data: must(os.ReadFile(filepath.Join(root, "internal/test/tier/tier.go")))},
 		"internal/test/help/help.go": {Data: []byte(`package help
-			import ("testing/synctest"; "` + module + `internal/test/tier")
+			import "` + module + `internal/test/tier"
 			type Bed struct{}
-			func InBubble() { synctest.Test(nil, nil) }
 			func (Bed) Start() { tier.Cluster(nil) }`)},
 		"p/p_test.go": {Data: []byte(`package p
 			import ("flag"; "os"; "testing"; "` + module + `internal/test/tier"; "` + module + `internal/test/help")
@@ -131,7 +120,6 @@ func TestTestsAreClassifiedThroughTheirHelpers(t *testing.T) {
 			func TestInterface(t *testing.T) { var w interface{ wait() } = slow{t}; w.wait() }
 			func TestVariable(t *testing.T) { for range *seeds {} }
 			func TestOtherPackage(t *testing.T) { help.Bed{}.Start() }
-			func TestBubble(t *testing.T) { help.InBubble() }
 			func TestSwitches(t *testing.T) { need(t); if !*measure { t.Skip() } }`)},
 	})
 	if err != nil {
@@ -143,7 +131,6 @@ func TestTestsAreClassifiedThroughTheirHelpers(t *testing.T) {
 		{pkg: "./p", name: "TestInterface", timing: true},
 		{pkg: "./p", name: "TestVariable", cluster: true},
 		{pkg: "./p", name: "TestOtherPackage", cluster: true},
-		{pkg: "./p", name: "TestBubble", bubble: true},
 		{pkg: "./p", name: "TestSwitches", switches: []string{"-measure", "HANODE_X"}},
 	}
 	if got := must(loadTests(dir)); !reflect.DeepEqual(got, want) {

@@ -27,20 +27,10 @@ var (
 
 const clusterTest = "$GO test -count=1 -vet=off -timeout 45m "
 
-// raceScripts returns one script for the tests in real time, and one for the tests with a synctest bubble. Both leave
-// out the tests that count allocations, because the race detector adds some. The gate runs them.
-//
-// Bubbles run on one CPU. In Go 1.26, all timers of a bubble share one race context, and a timer that is already due
-// runs on the thread of its caller (unlockAndRun in runtime/time.go). Two of them at once crash the race detector.
-// It finds races on one CPU too, because it reports accesses that are not synchronized, whether or not they overlap.
-func raceScripts(all tests) (realTime, bubbles string) {
-	const detect = `if command -v "$($GO env CC)" >/dev/null; then export CGO_ENABLED=1; race=-race
-		else echo 'The race detector needs a C compiler. Running the tests without it.'; race=; fi
-		`
-	inBubble := all.in(concurrent...).where(func(t test) bool { return t.bubble })
-	return fmt.Sprintf("%sexec %s$race -skip 'Alloc|%s' %s", detect, clusterTest, inBubble.pattern(), strings.Join(concurrent, " ")),
-		detect + inBubble.script(clusterTest+"$race -skip Alloc -cpu 1")
-}
+// raceScript leaves out the tests that count allocations, because the race detector adds some. The gate runs them.
+var raceScript = `if command -v "$($GO env CC)" >/dev/null; then export CGO_ENABLED=1; race=-race
+	else echo 'The race detector needs a C compiler. Running the tests without it.'; race=; fi
+	exec ` + clusterTest + "$race -skip Alloc " + strings.Join(concurrent, " ")
 
 // runCluster runs the cluster tier, or one part of it.
 func runCluster(ctx context.Context, only string, out io.Writer) error {
@@ -67,14 +57,12 @@ func runCluster(ctx context.Context, only string, out io.Writer) error {
 	selected := all.where(func(t test) bool { return t.cluster && len(t.switches) == 0 })
 	special := slices.Concat(concurrent, simulations, exclusive)
 	others := selected.where(func(t test) bool { return !slices.Contains(special, t.pkg) })
-	realTime, bubbles := raceScripts(all)
 	background := make(chan error)
 	go func() {
 		background <- part("simulations", selected.in(simulations...).script("nice -n 19 "+clusterTest+"-p 1"))
 	}()
 	return errors.Join(
-		part("race", realTime),
-		part("race", bubbles),
+		part("race", raceScript),
 		part("daemons", others.script(clusterTest)),
 		part("daemons", selected.in(exclusive...).script(clusterTest+"-p 1")),
 		<-background)
