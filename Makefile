@@ -85,7 +85,7 @@ install-libraries: ## Install the C and Python libraries for replicated memory
 	  $(MAKE) -C $$d install CC='$(CC)' PREFIX=$(PREFIX) DESTDIR=$(if $(DESTDIR),$(abspath $(DESTDIR))); \
 	else echo 'The C library was not installed, because the compiler $(CC) is missing.'; fi
 
-NFPM  ?= $(GO) run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.2
+NFPM  ?= $(GO) run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.1
 DIST  ?= dist
 STAGE  = $(abspath $(DIST))/stage
 # All files in a package have the time of the commit.
