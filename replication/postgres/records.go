@@ -27,7 +27,7 @@ const (
 // has run as a primary without a promotion. A record is not compared if the primary no longer has its segment.
 func (d *Driver) recordsDiffer(ctx context.Context, c *control, primary source) (bool, error) {
 	// The replica's own WAL is no evidence of its checkpoint, because streaming may have overwritten it.
-	if header, err := primary.header(ctx, c, c.checkpoint); err != nil || header != nil && !isCheckpoint(header[len(header)-recordHeader:]) {
+	if header, err := primary.header(ctx, c, c.checkpoint); err != nil || header != nil && !isCheckpoint(header[len(header)-recordHeader:], c.checkpoint) {
 		return err == nil, err
 	}
 	timeline, at, err := d.lastRecord(ctx, c)
@@ -66,9 +66,18 @@ func (s source) header(ctx context.Context, c *control, at native.Position) (hea
 	return header, err
 }
 
-// isCheckpoint tests xl_info for XLOG_CHECKPOINT_SHUTDOWN or XLOG_CHECKPOINT_ONLINE, and xl_rmid for RM_XLOG_ID.
-func isCheckpoint(header []byte) bool {
-	return header[16]&0xE0 == 0 && header[17] == 0 && !bytes.Equal(header[:4], make([]byte, 4))
+// A checkpoint record has about 114 bytes. These bounds hold for any layout of its data, whose length is stored in one byte.
+const (
+	shortestCheckpoint = recordHeader + 2 + 64
+	longestCheckpoint  = recordHeader + 2 + 255
+)
+
+// isCheckpoint reports whether the bytes at a position are the header of XLOG_CHECKPOINT_SHUTDOWN or XLOG_CHECKPOINT_ONLINE. In another
+// history, that position can be inside a record. The type and the resource manager are nearly all zeros, as much data is, so they prove little.
+func isCheckpoint(header []byte, at native.Position) bool {
+	length, xid, previous := binary.NativeEndian.Uint32(header), binary.NativeEndian.Uint32(header[4:]), binary.NativeEndian.Uint64(header[8:])
+	return header[16]&0xE0 == 0 && header[17] == 0 && xid == 0 && length >= shortestCheckpoint && length <= longestCheckpoint &&
+		previous != 0 && previous < uint64(at) && previous%8 == 0
 }
 
 // completeOn returns the timeline whose file has all of a segment. The file of a timeline that ends in the segment may be cut short or renamed.
