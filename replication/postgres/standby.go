@@ -108,7 +108,24 @@ func (d *Driver) Compare(ctx context.Context, hosts []string, local bool) (out n
 	oldest, _ := c.parseSegment(row[5])
 	history := append(parseHistory(string(file)), span{uint32(timeline), parseLSN(row[2])})
 	out.Relation, out.Fork, err = d.relate(ctx, &c, source{conn, history, oldest.number})
+	if out.Relation == native.Unrelated {
+		out.Evidence = d.describe(ctx, &c, history)
+	}
 	return out, err
+}
+
+// describe lists the positions on which a comparison rests.
+func (d *Driver) describe(ctx context.Context, c *control, history []span) string {
+	last := "unknown"
+	if timeline, at, _ := d.lastRecord(ctx, c); at != 0 {
+		last = fmt.Sprintf("at %s on timeline %d", d.Format(at), timeline)
+	}
+	var ends []string
+	for _, s := range history[max(len(history)-3, 0):] {
+		ends = append(ends, fmt.Sprintf("%d at %s", s.timeline, d.Format(s.end)))
+	}
+	return fmt.Sprintf("the replica has reached %s on timeline %d, its checkpoint is at %s, and its last record is %s; the primary's last timelines end: %s",
+		d.Format(c.reached), c.timeline, d.Format(c.checkpoint), last, strings.Join(ends, ", "))
 }
 
 // source is the primary with which a replica is compared.

@@ -1,6 +1,7 @@
 package replicator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -125,7 +126,11 @@ func (r *Replicator) rejoin(ctx context.Context, f *decide.Facts) error {
 		return err
 	case native.Rewind:
 		return r.rewind(ctx, f, hosts, c)
-	case native.Clone, native.SetAside:
+	case native.SetAside:
+		r.Log.Warn("the database cannot be rewound, so its whole data directory will be saved",
+			"why", cmp.Or(replica.Unsaved(), "its history does not match the primary's"), "evidence", c.Evidence)
+		fallthrough
+	case native.Clone:
 		return r.repairing(ctx, f, api.DatabaseCloning, func() error { return r.clone(ctx, f, hosts, c, action == native.SetAside) })
 	case native.Hold:
 		dir, what := r.Runner.Spec().Replication.DataDirectory, "may have data that the primary does not have"

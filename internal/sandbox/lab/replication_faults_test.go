@@ -152,7 +152,7 @@ func TestReplicationUnderRandomFaults(t *testing.T) {
 func (f *faultyDB) reviewDivergent() {
 	for _, d := range cmp.Or(f.db().Replication, new(api.Replication)).Divergent {
 		if d.Whole {
-			f.Errorf("%s has saved its data directory in %s", d.Member, d.Path)
+			f.Errorf("%s has saved its data directory in %s. Its log:\n%s", d.Member, d.Path, f.bed.world.Host(f.host(d.Member)).Tail("daemon", 60000))
 		}
 		f.on(d.Member, "if test $(ls "+filepath.Dir(d.Path)+" | wc -l) -gt 5; then rm -rf "+d.Path+"; fi")
 	}
