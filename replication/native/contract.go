@@ -96,7 +96,7 @@ type Comparison struct {
 	Relation Relation
 	Counted  bool     // the primary relies on this replica, and attaching it again would discard what it has not replayed (N9)
 	Fork     Position // where a diverged replica leaves the primary's history
-	Evidence string   // for the log: what was compared to find the relation
+	Evidence string   // for the log: why the relation is Unrelated
 }
 
 // Divergent is data that a node has saved because the primary does not have it.

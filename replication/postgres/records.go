@@ -23,37 +23,41 @@ const (
 	longPageHeader = 40
 )
 
-// recordsDiffer reports whether the replica has WAL that the primary does not have, although their timelines agree (N5). That happens if either
-// has run as a primary without a promotion. A record is not compared if the primary no longer has its segment.
-func (d *Driver) recordsDiffer(ctx context.Context, c *control, primary source) (bool, error) {
+// findDifference describes WAL that the replica has and the primary does not have, although their timelines agree (N5), or returns "". Such
+// WAL exists if either has run as a primary without a promotion. A record is not compared if the primary no longer has its segment.
+func (d *Driver) findDifference(ctx context.Context, c *control, primary source) (string, error) {
 	// The replica's own WAL is no evidence of its checkpoint, because streaming may have overwritten it.
-	if header, err := primary.header(ctx, c, c.checkpoint); err != nil || header != nil && !isCheckpoint(header[len(header)-recordHeader:], c.checkpoint) {
-		return err == nil, err
+	theirs, err := primary.read(ctx, c, c.checkpoint, checkpointStart)
+	if err != nil {
+		return "", err
+	}
+	if theirs != nil && !c.isOwnCheckpoint(theirs[len(theirs)-checkpointStart:]) {
+		return "the primary does not have the replica's checkpoint at " + d.Format(c.checkpoint), nil
 	}
 	timeline, at, err := d.lastRecord(ctx, c)
 	if at == 0 {
-		return false, err
+		return "", err
 	}
-	return d.recordDiffers(ctx, c, primary, timeline, at)
+	return d.compareRecord(ctx, c, primary, timeline, at)
 }
 
-// recordDiffers compares one record of the replica with the primary's. If the primary has no such segment, it has either removed it, or has
-// not written that far.
-func (d *Driver) recordDiffers(ctx context.Context, c *control, primary source, timeline uint32, at native.Position) (bool, error) {
+// compareRecord describes how a record of the replica differs from the primary's, or returns "". If the primary has no such segment, it has
+// either removed it, or has not written that far.
+func (d *Driver) compareRecord(ctx context.Context, c *control, primary source, timeline uint32, at native.Position) (string, error) {
 	own, err := d.ownHeader(c, timeline, at)
 	if own == nil {
-		return false, err
+		return "", err
 	}
-	theirs, err := primary.header(ctx, c, at)
-	if theirs == nil {
-		return err == nil && uint64(at)+recordHeader > uint64(primary.history[len(primary.history)-1].end), err
+	theirs, err := primary.read(ctx, c, at, recordHeader)
+	if err != nil || bytes.Equal(own, theirs) || theirs == nil && at+recordHeader <= primary.history[len(primary.history)-1].end {
+		return "", err
 	}
-	return !bytes.Equal(own, theirs), nil
+	return fmt.Sprintf("the primary does not have the replica's record at %s on timeline %d", d.Format(at), timeline), nil
 }
 
-// header returns the header of the primary's record at a position, or nil.
-func (s source) header(ctx context.Context, c *control, at native.Position) (header []byte, err error) {
-	header = c.header(at, func(number, offset, n uint64) []byte {
+// read is control.readRecord for the primary's WAL.
+func (s source) read(ctx context.Context, c *control, at native.Position, length uint64) (content []byte, err error) {
+	content = c.readRecord(at, length, func(number, offset, n uint64) []byte {
 		rows, failed := queryOn(ctx, s.conn, fmt.Sprintf("select encode(pg_read_binary_file('pg_wal/%s', %d, %d, true), 'hex')",
 			c.segmentName(c.completeOn(s.history, number), number), offset, n))
 		if failed != nil {
@@ -63,21 +67,20 @@ func (s source) header(ctx context.Context, c *control, at native.Position) (hea
 		part, _ := hex.DecodeString(rows[0][0])
 		return part
 	})
-	return header, err
+	return content, err
 }
 
-// A checkpoint record has about 114 bytes. These bounds hold for any layout of its data, whose length is stored in one byte.
+// A checkpoint record begins with its header, XLR_BLOCK_ID_DATA_SHORT, the length of its data, and its REDO position.
 const (
-	shortestCheckpoint = recordHeader + 2 + 64
-	longestCheckpoint  = recordHeader + 2 + 255
+	shortData       = 255
+	checkpointStart = recordHeader + 2 + 8
 )
 
-// isCheckpoint reports whether the bytes at a position are the header of XLOG_CHECKPOINT_SHUTDOWN or XLOG_CHECKPOINT_ONLINE. In another
-// history, that position can be inside a record. The type and the resource manager are nearly all zeros, as much data is, so they prove little.
-func isCheckpoint(header []byte, at native.Position) bool {
-	length, xid, previous := binary.NativeEndian.Uint32(header), binary.NativeEndian.Uint32(header[4:]), binary.NativeEndian.Uint64(header[8:])
-	return header[16]&0xE0 == 0 && header[17] == 0 && xid == 0 && length >= shortestCheckpoint && length <= longestCheckpoint &&
-		previous != 0 && previous < uint64(at) && previous%8 == 0
+// isOwnCheckpoint reports whether these bytes begin an XLOG_CHECKPOINT_SHUTDOWN or XLOG_CHECKPOINT_ONLINE record with the REDO position of
+// the control file. In another history, the same position can have another checkpoint, or be inside a record.
+func (c *control) isOwnCheckpoint(start []byte) bool {
+	info, resource, data := start[16], start[17], start[recordHeader:]
+	return info&0xE0 == 0 && resource == 0 && data[0] == shortData && native.Position(binary.NativeEndian.Uint64(data[2:])) == c.redo
 }
 
 // completeOn returns the timeline whose file has all of a segment. The file of a timeline that ends in the segment may be cut short or renamed.
@@ -93,27 +96,49 @@ func (c *control) segmentName(timeline uint32, number uint64) string {
 	return fmt.Sprintf("%08X%08X%08X", timeline, number/perFile, number%perFile)
 }
 
-// header returns the header of the record at a position, which can continue on the next page, or nil. read returns bytes of a segment. The
+// readRecord returns the first length bytes of a record, which can continue on the next page, or nil. read returns bytes of a segment. The
 // result begins with the earlier part of that page, because the header of a segment switch is the same in any history that has one there.
-func (c *control) header(p native.Position, read func(number, offset, n uint64) []byte) []byte {
+func (c *control) readRecord(p native.Position, length uint64, read func(number, offset, n uint64) []byte) []byte {
 	at := uint64(p)
 	before := at % c.pageSize
-	first := min(recordHeader, c.pageSize-before)
-	header := read(at/c.segmentSize, at%c.segmentSize-before, before+first)
-	if next := at + first; first < recordHeader {
+	first := min(length, c.pageSize-before)
+	content := read(at/c.segmentSize, at%c.segmentSize-before, before+first)
+	if next := at + first; first < length {
 		offset := next%c.segmentSize + pageHeader
 		if offset == pageHeader {
 			offset = longPageHeader
 		}
-		header = append(header, read(next/c.segmentSize, offset, recordHeader-first)...)
+		content = append(content, read(next/c.segmentSize, offset, length-first)...)
 	}
-	if uint64(len(header)) != before+recordHeader {
+	if uint64(len(content)) != before+length {
 		return nil
 	}
-	return header
+	return content
 }
 
+// record is the position of a WAL record, and that of its predecessor.
+type record struct{ at, previous native.Position }
+
+// isLeftover reports whether a record was written for an earlier use of a recycled segment. A standby writes only what it receives, so such
+// records fill the rest of its last page. Their checksums are valid, and pg_waldump does not check the predecessor of a page's first record.
+// Only segments before the checkpoint are recycled, and no real record links across the checkpoint.
+func (c *control) isLeftover(r record) bool { return r.previous < c.checkpoint && c.checkpoint < r.at }
+
 var dumpedRecord = lazyregexp.New(`(?m)^rmgr: [^\n]*?, lsn: ([0-9A-F]+/[0-9A-F]+), prev ([0-9A-F]+/[0-9A-F]+)`)
+
+// records returns the replica's complete records from a position on.
+func (d *Driver) records(ctx context.Context, c *control, tail []segment, from native.Position, options ...string) (found []record, err error) {
+	out, status, err := d.dumpWAL(ctx, tail, from, options...)
+	if err != nil {
+		return nil, err
+	} else if status < 0 {
+		return nil, errors.New("pg_waldump was killed")
+	}
+	for _, match := range dumpedRecord.FindAllStringSubmatch(out, -1) {
+		found = append(found, record{parseLSN(match[1]), parseLSN(match[2])})
+	}
+	return slices.DeleteFunc(found, c.isLeftover), nil
+}
 
 // maxPagesBack limits the search for the last record, which may be followed by a long incomplete one.
 const maxPagesBack = 4096
@@ -138,14 +163,11 @@ func (d *Driver) lastRecord(ctx context.Context, c *control) (timeline uint32, a
 		if len(tail) == 0 {
 			break
 		}
-		out, status, err := d.dumpWAL(ctx, tail, from)
+		found, err := d.records(ctx, c, tail, from)
 		if err != nil {
 			return 0, 0, err
-		} else if status < 0 {
-			return 0, 0, errors.New("pg_waldump was killed")
-		}
-		if records := dumpedRecord.FindAllStringSubmatch(out, -1); len(records) > 0 {
-			at = parseLSN(records[len(records)-1][1])
+		} else if len(found) > 0 {
+			at = found[len(found)-1].at
 		}
 	}
 	return last.timeline, at, nil
@@ -163,14 +185,14 @@ func (d *Driver) endsInRecord(c *control, s segment, fork native.Position) (torn
 	if header == nil {
 		return err == nil, err
 	}
-	previous := binary.NativeEndian.Uint64(header[len(header)-recordHeader+8:]) // xl_prev, unless these are the remains of a recycled segment
-	return uint64(fork)-previous < c.segmentSize, nil
+	previous := native.Position(binary.NativeEndian.Uint64(header[len(header)-recordHeader+8:])) // xl_prev
+	return previous < fork && !c.isLeftover(record{fork, previous}), nil
 }
 
 // ownHeader returns the header of the replica's record at a position, or nil.
 func (d *Driver) ownHeader(c *control, timeline uint32, at native.Position) (header []byte, err error) {
 	err = d.asUser(func() error {
-		header = c.header(at, func(number, offset, n uint64) []byte {
+		header = c.readRecord(at, recordHeader, func(number, offset, n uint64) []byte {
 			f, err := os.Open(filepath.Join(d.dataDir(), "pg_wal", c.segmentName(timeline, number)))
 			if err != nil {
 				return nil // a running standby has just recycled it

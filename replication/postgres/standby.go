@@ -3,7 +3,6 @@ package postgres
 import (
 	"context"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -107,25 +106,9 @@ func (d *Driver) Compare(ctx context.Context, hosts []string, local bool) (out n
 	file, _ := hex.DecodeString(row[4])
 	oldest, _ := c.parseSegment(row[5])
 	history := append(parseHistory(string(file)), span{uint32(timeline), parseLSN(row[2])})
-	out.Relation, out.Fork, err = d.relate(ctx, &c, source{conn, history, oldest.number})
-	if out.Relation == native.Unrelated {
-		out.Evidence = d.describe(ctx, &c, history)
-	}
+	related, err := d.relate(ctx, &c, source{conn, history, oldest.number})
+	out.Relation, out.Fork, out.Evidence = related.Relation, related.Fork, related.Evidence
 	return out, err
-}
-
-// describe lists the positions on which a comparison rests.
-func (d *Driver) describe(ctx context.Context, c *control, history []span) string {
-	last := "unknown"
-	if timeline, at, _ := d.lastRecord(ctx, c); at != 0 {
-		last = fmt.Sprintf("at %s on timeline %d", d.Format(at), timeline)
-	}
-	var ends []string
-	for _, s := range history[max(len(history)-3, 0):] {
-		ends = append(ends, fmt.Sprintf("%d at %s", s.timeline, d.Format(s.end)))
-	}
-	return fmt.Sprintf("the replica has reached %s on timeline %d, its checkpoint is at %s, and its last record is %s; the primary's last timelines end: %s",
-		d.Format(c.reached), c.timeline, d.Format(c.checkpoint), last, strings.Join(ends, ", "))
 }
 
 // source is the primary with which a replica is compared.
@@ -179,60 +162,58 @@ func (d *Driver) dumpWAL(ctx context.Context, tail []segment, from native.Positi
 	return d.tryTool(ctx, "pg_waldump", append(options, "-p", filepath.Join(d.dataDir(), "pg_wal"), "-s", d.Format(from), tail[0].name, tail[len(tail)-1].name)...)
 }
 
+func unrelated(evidence string, err error) (native.Comparison, error) {
+	return native.Comparison{Relation: native.Unrelated, Evidence: evidence}, err
+}
+
 // relate compares the data directory with the primary's history.
-func (d *Driver) relate(ctx context.Context, c *control, primary source) (native.Relation, native.Position, error) {
-	history := primary.history
-	find := func(timeline uint32) int {
-		return slices.IndexFunc(history, func(s span) bool { return s.timeline == timeline })
+func (d *Driver) relate(ctx context.Context, c *control, primary source) (out native.Comparison, err error) {
+	history, timeline := primary.history, c.timeline
+	find := func() int { return slices.IndexFunc(history, func(s span) bool { return s.timeline == timeline }) }
+	var all []segment
+	if at := find(); at >= 0 {
+		if timeline, all, err = d.ownWAL(c, history[at].end); err != nil {
+			return out, err
+		}
 	}
-	at := find(c.timeline)
+	at := find()
 	if at < 0 {
-		return native.Unrelated, 0, nil
-	}
-	timeline, all, err := d.ownWAL(c, history[at].end)
-	if err != nil {
-		return 0, 0, err
-	}
-	if at = find(timeline); at < 0 {
-		return native.Unrelated, 0, nil
+		return unrelated(fmt.Sprintf("the primary's history does not include the replica's timeline %d", timeline), nil)
 	}
 	if own, err := d.readFile(filepath.Join(d.dataDir(), "pg_wal", fmt.Sprintf("%08X.history", timeline))); err == nil && !slices.Equal(parseHistory(string(own)), history[:at]) {
-		return native.Unrelated, 0, nil
+		return unrelated(fmt.Sprintf("timeline %d has a different history on the primary", timeline), nil)
 	}
 	fork, current := history[at].end, at == len(history)-1
 	var torn bool
 	if tail := c.tail(all, timeline, fork); !current && len(tail) > 0 {
-		out, status, err := d.dumpWAL(ctx, tail, fork, "--limit=1")
-		switch {
-		case err != nil:
-			return 0, 0, err
-		case status < 0:
-			return 0, 0, errors.New("pg_waldump was killed")
+		after, err := d.records(ctx, c, tail, fork, "--limit=1")
+		if err != nil {
+			return out, err
 		}
-		if first := dumpedRecord.FindStringSubmatch(out); first != nil { // a rewind assumes that the records before it are the same
-			if differs, err := d.recordDiffers(ctx, c, primary, timeline, parseLSN(first[2])); differs || err != nil {
-				return native.Unrelated, 0, err
+		if len(after) > 0 { // a rewind assumes that the records before the fork are the same
+			if difference, err := d.compareRecord(ctx, c, primary, timeline, after[0].previous); difference != "" || err != nil {
+				return unrelated(difference, err)
 			}
-			return native.Diverged, fork, nil
+			return native.Comparison{Relation: native.Diverged, Fork: fork}, nil
 		}
 		if torn, err = d.endsInRecord(c, tail[0], fork); err != nil {
-			return 0, 0, err
+			return out, err
 		}
 	}
 	if c.passed(fork) { // it no longer has the WAL from there
-		return native.Unrelated, 0, nil
+		return unrelated(fmt.Sprintf("the replica has reached %s on timeline %d, which ends at %s on the primary", d.Format(c.reached), timeline, d.Format(fork)), nil)
 	}
-	if differs, err := d.recordsDiffer(ctx, c, primary); differs || err != nil {
-		return native.Unrelated, 0, err
+	if difference, err := d.findDifference(ctx, c, primary); difference != "" || err != nil {
+		return unrelated(difference, err)
 	}
 	end := c.replayable(all, history)
 	if end >= primary.oldest || end != d.gapEnd || d.gapSince.IsZero() {
 		d.gapEnd, d.gapSince = end, time.Now()
 	}
 	if torn || time.Since(d.gapSince) >= gapConfirmed {
-		return native.Gap, 0, nil
+		return native.Comparison{Relation: native.Gap}, nil
 	}
-	return native.Behind, 0, nil
+	return native.Comparison{Relation: native.Behind}, nil
 }
 
 // replayable returns the segment at which a replay from the last checkpoint runs out of WAL. Later segments do not count: pg_rewind

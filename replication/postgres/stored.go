@@ -26,6 +26,7 @@ type control struct {
 	timeline    uint32
 	reached     native.Position // the files may contain changes up to here
 	checkpoint  native.Position
+	redo        native.Position // of that checkpoint
 	segmentSize uint64
 	pageSize    uint64
 }
@@ -45,6 +46,7 @@ func (d *Driver) readControl(ctx context.Context) (control, error) {
 		return n
 	}
 	c := control{identity: field["Database system identifier"], checkpoint: parseLSN(field["Latest checkpoint location"]),
+		redo:        parseLSN(field["Latest checkpoint's REDO location"]),
 		timeline:    uint32(max(number("Latest checkpoint's TimeLineID"), number("Min recovery ending loc's timeline"))),
 		segmentSize: number("Bytes per WAL segment"), pageSize: number("WAL block size")}
 	c.recovering = slices.Contains([]string{"in archive recovery", "shut down in recovery"}, field["Database cluster state"])

@@ -27,7 +27,7 @@ func TestReplicationComparesTheCheckpointOfAStandby(t *testing.T) {
 			b.mustSQL(jobVIP, "create table filler as select generate_series(1, 5000)")
 			b.powerOnAfter("b", b.byHand("insert into acks values (-1)", options))
 			b.awaitAlarm("divergent", dbData+".hanode/divergent/data-")
-			if log := b.bed.world.Host(b.host("b")).Tail("daemon", 60000); !strings.Contains(log, `match the primary's" evidence="the replica has reached `) {
+			if log := b.bed.world.Host(b.host("b")).Tail("daemon", 60000); !strings.Contains(log, `match the primary's" evidence="the `) {
 				t.Errorf("the log does not say why the data directory was saved:\n%s", log)
 			}
 			b.awaitInSync()
