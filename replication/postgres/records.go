@@ -119,14 +119,12 @@ func (c *control) readRecord(p native.Position, length uint64, read func(number,
 // record is the position of a WAL record, and that of its predecessor.
 type record struct{ at, previous native.Position }
 
-// isLeftover reports whether a record was written for an earlier use of a recycled segment. A standby writes only what it receives, so such
-// records fill the rest of its last page. Their checksums are valid, and pg_waldump does not check the predecessor of a page's first record.
-// Only segments before the checkpoint are recycled, and no real record links across the checkpoint.
-func (c *control) isLeftover(r record) bool { return r.previous < c.checkpoint && c.checkpoint < r.at }
-
 var dumpedRecord = lazyregexp.New(`(?m)^rmgr: [^\n]*?, lsn: ([0-9A-F]+/[0-9A-F]+), prev ([0-9A-F]+/[0-9A-F]+)`)
 
 // records returns the replica's complete records from a position on.
+//
+// A standby writes only what it receives, so the rest of its last page has the records of a recycled segment. Their checksums are valid, and
+// pg_waldump does not check the predecessor of a page's first record. Such a leftover has its predecessor in a much earlier segment.
 func (d *Driver) records(ctx context.Context, c *control, tail []segment, from native.Position, options ...string) (found []record, err error) {
 	out, status, err := d.dumpWAL(ctx, tail, from, options...)
 	if err != nil {
@@ -137,7 +135,20 @@ func (d *Driver) records(ctx context.Context, c *control, tail []segment, from n
 	for _, match := range dumpedRecord.FindAllStringSubmatch(out, -1) {
 		found = append(found, record{parseLSN(match[1]), parseLSN(match[2])})
 	}
-	return slices.DeleteFunc(found, c.isLeftover), nil
+	if len(found) != 1 { // a second record proves that the first one was written at its position
+		return found, nil
+	}
+	r := found[0]
+	if r.previous < c.checkpoint && c.checkpoint < r.at { // no real record links across another
+		return nil, nil
+	}
+	// pg_rewind can leave a checkpoint that is older than the leftovers. Only a segment's first record links to an earlier segment.
+	if start := r.at - r.at%native.Position(c.segmentSize); r.previous < start && start < from {
+		if first, err := d.records(ctx, c, tail, start, "--limit=1"); err != nil || len(first) > 0 && first[0].at < r.at {
+			return nil, err
+		}
+	}
+	return found, nil
 }
 
 // maxPagesBack limits the search for the last record, which may be followed by a long incomplete one.
@@ -185,8 +196,8 @@ func (d *Driver) endsInRecord(c *control, s segment, fork native.Position) (torn
 	if header == nil {
 		return err == nil, err
 	}
-	previous := native.Position(binary.NativeEndian.Uint64(header[len(header)-recordHeader+8:])) // xl_prev
-	return previous < fork && !c.isLeftover(record{fork, previous}), nil
+	previous := binary.NativeEndian.Uint64(header[len(header)-recordHeader+8:]) // xl_prev, unless these are the remains of a recycled segment
+	return uint64(fork)-previous < c.segmentSize, nil
 }
 
 // ownHeader returns the header of the replica's record at a position, or nil.

@@ -21,6 +21,9 @@ import (
 const (
 	segmentSize = 1 << 20
 	port        = 5432 // it only names the socket
+	settings    = "listen_addresses = ''\nfsync = off\nautovacuum = off\nshared_buffers = 2MB\nwal_log_hints = on\n"
+
+	fast, immediate = syscall.SIGINT, syscall.SIGQUIT // shutdown modes
 )
 
 // server is a real PostgreSQL that listens only on a Unix socket in dir.
@@ -29,7 +32,7 @@ type server struct {
 	bin       string
 	user      *user.User
 	dir, data string
-	running   bool
+	process   *exec.Cmd // nil: it is stopped
 }
 
 func must(t *testing.T, err error) {
@@ -54,8 +57,8 @@ func newServer(t *testing.T) *server {
 	must(t, err)
 	s := &server{t: t, bin: filepath.Dir(found[len(found)-1]), user: u, dir: dir, data: filepath.Join(dir, "data")}
 	t.Cleanup(func() {
-		if s.running {
-			s.stop("immediate")
+		if s.process != nil {
+			s.stop(immediate)
 		}
 		must(t, os.RemoveAll(dir))
 	})
@@ -70,7 +73,7 @@ func newPrimary(t *testing.T) *server {
 	t.Helper()
 	s := newServer(t)
 	s.run(s.bin+"/initdb", "--no-sync", "--auth=trust", "--wal-segsize=1", "--username="+Role, "-D", s.data)
-	s.write("postgresql.auto.conf", "listen_addresses = ''\nfsync = off\nautovacuum = off\nshared_buffers = 2MB\n")
+	s.write("postgresql.auto.conf", settings)
 	s.start()
 	return s
 }
@@ -101,10 +104,14 @@ func (s *server) credential() *syscall.Credential {
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
 }
 
-func (s *server) try(ctx context.Context, argv []string) ([]byte, int, error) {
+func (s *server) command(ctx context.Context, argv ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-	cmd.Dir, cmd.Env, cmd.SysProcAttr = s.dir, []string{"LC_ALL=C"}, &syscall.SysProcAttr{Credential: s.credential()}
-	out, err := cmd.CombinedOutput()
+	cmd.Dir, cmd.Env, cmd.SysProcAttr = s.dir, []string{"LC_ALL=C"}, &syscall.SysProcAttr{Credential: s.credential(), Pdeathsig: immediate}
+	return cmd
+}
+
+func (s *server) try(ctx context.Context, argv []string) ([]byte, int, error) {
+	out, err := s.command(ctx, argv...).CombinedOutput()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return out, exit.ExitCode(), nil
 	}
@@ -116,23 +123,46 @@ func (s *server) run(argv ...string) string {
 	s.t.Helper()
 	out, status, err := s.try(context.Background(), argv)
 	if err != nil || status != 0 {
-		log, _ := os.ReadFile(filepath.Join(s.dir, "log"))
-		s.t.Fatalf("%s: status %d, %v\n%s\n%s", strings.Join(argv, " "), status, err, out, log)
+		s.t.Fatalf("%s: status %d, %v\n%s\n%s", strings.Join(argv, " "), status, err, out, s.log())
 	}
 	out = bytes.TrimSpace(out)
 	return string(out[bytes.LastIndexByte(out, '\n')+1:])
 }
 
+// start runs the server as a child process, so that it ends even if the test is killed.
 func (s *server) start() {
 	s.t.Helper()
-	s.running = true
-	s.run(s.bin+"/pg_ctl", "start", "-D", s.data, "-l", "log", "-o", "-k "+s.dir)
+	log, err := os.Create(filepath.Join(s.dir, "log"))
+	must(s.t, err)
+	defer log.Close()
+	cmd := s.command(context.Background(), s.bin+"/postgres", "-D", s.data, "-k", s.dir)
+	cmd.Stderr = log
+	must(s.t, cmd.Start())
+	s.process = cmd
+	s.await("the server accepts connections", func() bool {
+		return s.command(context.Background(), s.bin+"/pg_isready", "-h", s.dir, "-U", Role, "-d", "postgres").Run() == nil
+	})
 }
 
-func (s *server) stop(mode string) {
+func (s *server) stop(mode syscall.Signal) {
 	s.t.Helper()
-	s.running = false
-	s.run(s.bin+"/pg_ctl", "stop", "-D", s.data, "-m", mode)
+	cmd := s.process
+	s.process = nil
+	must(s.t, errors.Join(cmd.Process.Signal(mode), cmd.Wait()))
+}
+
+func (s *server) await(what string, done func() bool) {
+	s.t.Helper()
+	for deadline := time.Now().Add(2 * time.Minute); !done(); must(s.t, pause(s.t.Context(), 20*time.Millisecond)) {
+		if time.Now().After(deadline) {
+			s.t.Fatalf("timed out waiting until %s\n%s", what, s.log())
+		}
+	}
+}
+
+func (s *server) log() []byte {
+	text, _ := os.ReadFile(filepath.Join(s.dir, "log")) // it may never have been started
+	return text
 }
 
 func (s *server) sql(sql string) string {
@@ -152,11 +182,7 @@ func (s *server) write(name, content string) {
 func (s *server) awaitReplay(primary *server) {
 	s.t.Helper()
 	done := fmt.Sprintf("select pg_last_wal_replay_lsn() >= '%s'", primary.sql("select pg_current_wal_flush_lsn()"))
-	for deadline := time.Now().Add(time.Minute); s.sql(done) != "t"; {
-		if time.Now().After(deadline) {
-			s.t.Fatal("the standby has not caught up")
-		}
-	}
+	s.await("the standby has caught up", func() bool { return s.sql(done) == "t" })
 }
 
 func (s *server) control() control {
