@@ -3,6 +3,7 @@ package pacemaker
 import (
 	"errors"
 	"fmt"
+	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -42,6 +43,7 @@ func TestEveryVolumeAndReplicaIsAccountedFor(t *testing.T) {
 		{name: "a diskless host", resources: onVolume(data()), constraints: onDRBD, res: "resource r0 { on a {} on b {} on c { volume 0 { disk none; } } device /dev/drbd0; }",
 			want: list(`nodes = ["a", "b"]`, "a diskless host"), not: list(lostReplica, comment)},
 		{name: "an unused volume", resources: onVolume(data()), constraints: onDRBD, res: twoVolumes, want: list(comment, "not-carried volume 1")},
+		{name: "a partition", resources: onVolume(data("device=/dev/drbd0p1")), constraints: onDRBD, want: list("not-carried other partitions of /dev/drbd0:"), not: list(comment)},
 		{name: "more volumes than volume groups", resources: onVolume(ocf("vg", "heartbeat:LVM", "volgrpname=v"), data("device=/dev/v/l")), constraints: onDRBD, res: twoVolumes,
 			want: list("not-carried volume 1: the CIB does not show")},
 		{name: "a volume group without an order", resources: onVolume(ocf("vg", "heartbeat:LVM", "volgrpname=v"), data("device=/dev/v/l")),
@@ -55,6 +57,17 @@ func TestEveryVolumeAndReplicaIsAccountedFor(t *testing.T) {
 		{name: "options that only tune", resources: onVolume(data("options=noatime,data=ordered")), constraints: onDRBD, not: list("not-carried")},
 		{name: "drbddisk", resources: wrap("group", "g", `<primitive id="r" class="heartbeat" type="drbddisk">`+params("1=r0")+"</primitive>", data()), want: list("\n volume "), not: list(comment, "not in a promotable")},
 	})
+}
+
+func TestCopyingDevicesFailsIfAnyCopyFails(t *testing.T) {
+	for devices, succeeds := range map[string]bool{"first last": true, "first skipped last": true, "first missing last": false, "empty/*": false} {
+		dir := t.TempDir()
+		cmd := exec.Command("sh", "-c", "echo 1 >first; echo 2 >last; mkdir images; "+copyDevices(devices, "[ $d = skipped ] || ", "images")+" && cmp last images/last.img")
+		cmd.Dir = dir
+		if out, err := cmd.CombinedOutput(); (err == nil) != succeeds {
+			t.Errorf("%s: %v\n%s", devices, err, out)
+		}
+	}
 }
 
 func TestOrdersAndAddresses(t *testing.T) {
@@ -91,7 +104,7 @@ func TestPrograms(t *testing.T) {
 		{name: "another link", resources: onVolume(data(), ocf("l", "heartbeat:symlink", "link=/etc/x", "target=/srv/database")), constraints: onDRBD, want: list(comment)},
 		{name: "the IPMI plug-in", resources: ipmi("a") + ipmi("b") + ipmi("c") + unit("x"), want: list(`agent = "fence_ipmilan"`, `lanplus = "1"`, `ip = "192.0.2.9"`, "password=...", `fence = "try"`), not: list("SECRET")},
 		{name: "a guest on DRBD", resources: allFenced + replica("master-max=2") + wrap("group", "g", guest), constraints: onDRBD,
-			want: list(`path = "/srv/g-images"`, "for d in $(drbdadm sh-dev r0); do", "editor /etc/libvirt/qemu/vm.xml", `fence = "required"`), not: list(comment)},
+			want: list(`path = "/srv/g-images"`, "devices=$(drbdadm sh-dev r0) && ", "editor /etc/libvirt/qemu/vm.xml", `fence = "required"`), not: list(comment)},
 		{name: "a guest on a second volume", resources: allFenced + onVolume(data(), guest), constraints: onDRBD, res: twoVolumes, want: list("drbdadm sh-dev r0/1)"), not: list(comment)},
 		{name: "a guest on logical volumes", resources: allFenced + onVolume(ocf("vg", "heartbeat:LVM", "volgrpname=v"), guest), constraints: onDRBD, want: list("for d in /dev/v/*"), not: list(comment, "sh-dev")},
 		{name: "a guest in a file", resources: allFenced + onVolume(data(), guest), constraints: onDRBD, not: list(comment, "images")},

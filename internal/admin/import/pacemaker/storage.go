@@ -27,6 +27,7 @@ func (r *resource) device() string {
 var (
 	drbdDevice     = lazyregexp.New(`^/dev/drbd(/|[^/]*$)`) // not a logical volume such as /dev/drbd-vg/data
 	numberedDevice = lazyregexp.New(`^/dev/drbd\d+$`)
+	drbdPartition  = lazyregexp.New(`^(/dev/drbd\d+)p\d+$|^(/dev/drbd/.+)-part\d+$`)
 )
 
 // matchDevices finds the DRBD resource of each device that names it, and keeps the two together.
@@ -162,6 +163,9 @@ func (c *converter) storage(s *service) {
 	}
 	for _, r := range s.members {
 		c.refuseRawUse(r, len(replicas) > 0)
+		if m := drbdPartition.FindStringSubmatch(r.device()); m != nil && r.replica != nil {
+			c.add(c.at(r.element), convert.Missing, "other partitions of "+oneLine(m[1]+m[2]), "the steps copy only the partitions that the CIB names. List all of them with lsblk, and copy any others yourself")
+		}
 	}
 }
 
@@ -265,6 +269,11 @@ func copyDevice(device, file string) string {
 	return "(umask 077; dd if=" + device + " of=" + file + " bs=1M conv=sparse,excl,fsync status=progress)"
 }
 
+// copyDevices returns a command that copies each device $d in a list, and fails at the first error. unless is empty, or tests that end with ||.
+func copyDevices(list, unless, dir string) string {
+	return "(for d in " + list + "; do " + unless + copyDevice("$d", dir+"/${d##*/}.img") + " || exit; done)"
+}
+
 // neutralOptions are the mount options that only tune a local file system, or that describe what a volume does anyway.
 const neutralOptions = `defaults rw async auto noauto _netdev nofail atime noatime diratime nodiratime relatime norelatime strictatime lazytime nosuid nodev exec acl
 	user_xattr barrier nobarrier data commit errors discard nodiscard stripe journal_checksum dioread_nolock delalloc nodelalloc nouuid inode32 inode64 attr2 logbufs
@@ -360,7 +369,7 @@ func (c *converter) replication(s *service, r *resource) {
 			targets = append(targets, shellWord(name+"/"+volume.Arg(1)))
 		}
 	}
-	v.copying = append(v.copying, "for d in $(drbdadm sh-dev "+cmp.Or(strings.Join(targets, " "), shellWord(name))+"); do "+copyDevice("$d", v.dir+"/${d##*/}.img")+"; done")
+	v.copying = append(v.copying, "(devices=$(drbdadm sh-dev "+cmp.Or(strings.Join(targets, " "), shellWord(name))+") && "+copyDevices("$devices", "", v.dir)+")")
 	c.tell(r.element, convert.Otherwise, "each of its devices becomes a file such as drbd0.img in "+v.String()+". Point the virtual machine to it, as the steps below show")
 }
 
@@ -377,7 +386,7 @@ func (c *converter) volumeGroup(s *service, r *resource) {
 			mounted += "[ $d -ef " + shellWord(fs.device()) + " ] || "
 		}
 	}
-	v.copying = append(v.copying, "for d in "+shellWord("/dev/"+r.params.value("volgrpname", "vgname"))+"/*; do "+mounted+copyDevice("$d", v.dir+"/${d##*/}.img")+"; done")
+	v.copying = append(v.copying, copyDevices(shellWord("/dev/"+r.params.value("volgrpname", "vgname"))+"/*", mounted, v.dir))
 	c.tellAll(r.element, convert.Otherwise, "the import assumes that the volume group is on DRBD. Each logical volume without a Filesystem resource becomes a file NAME.img in "+v.String())
 }
 
