@@ -21,3 +21,19 @@ func TestAnUpgradeFromAVersionWithoutTrackingWarnsOfLoginSessions(t *testing.T) 
 		}
 	}
 }
+
+func TestAnUpgradeMovesADatabaseOnceAndPlansEveryMove(t *testing.T) {
+	st := &api.Status{Services: []api.Service{{Name: "db", Active: "a", Standby: "b", Replication: new(api.Replication)}, {Name: "readers", Active: "b", Standby: "a"}}}
+	r := rollout{b: apitest.New(), version: "2"}
+	for _, name := range api.UpgradeOrder([]api.UpgradeMember{{Name: "w", Role: "witness"}, {Name: "a"}, {Name: "b"}}, r.version, workloads(st)) {
+		r.steps = append(r.steps, &upgrading{name: name})
+	}
+	p := r.planned(t.Context(), st)
+	var got []string
+	for _, s := range p.Steps {
+		got = append(got, s.Who[0]+": "+strings.Split(s.Text, ",")[0])
+	}
+	if want := "b: move readers to a; b: install; a: move db to b; a: move readers to b; a: install; w: install"; strings.Join(got, "; ") != want || len(p.Forecasts) != 3 {
+		t.Errorf("the plan has %d forecasts, and the steps %q", len(p.Forecasts), got)
+	}
+}

@@ -160,7 +160,7 @@ func (r *rollout) look(ctx context.Context, st *api.Status) error {
 	}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	for _, name := range api.UpgradeOrder(known, r.version, carrying(st)) {
+	for _, name := range api.UpgradeOrder(known, r.version, workloads(st)) {
 		m := &upgrading{name: name, role: st.Member(name).Role}
 		r.steps = append(r.steps, m)
 		wg.Go(func() {
@@ -198,15 +198,12 @@ func calm(ctx context.Context, b api.Backend, skipVerify bool) (*api.Status, err
 	return st, nil
 }
 
-func carrying(st *api.Status) func(string) bool {
-	return func(name string) bool {
-		for i := range st.Services {
-			if st.Services[i].Active == name {
-				return true
-			}
-		}
-		return false
+func workloads(st *api.Status) map[string]api.Workload {
+	byNode := map[string]api.Workload{}
+	for _, s := range st.Services {
+		byNode[s.Active] = max(byNode[s.Active], api.WorkloadOf(len(s.Volumes)+len(s.Regions) > 0 || s.Replication != nil))
 	}
+	return byNode
 }
 
 func (r *rollout) lookAt(ctx context.Context, st *api.Status, m *upgrading) []ssh.Trouble {
@@ -284,19 +281,23 @@ func machineOf(words []string, m api.Member) (string, error) {
 
 func (r *rollout) planned(ctx context.Context, st *api.Status) *api.Plan {
 	p := &api.Plan{Order: "upgrade to " + r.version, Risk: api.NoReplicaAffected} // until a step moves a service
+	services := slices.Clone(st.Services)                                         // where they are at each step
+	forecasts := map[string]func(string) api.Forecast{}
 	for _, m := range r.steps {
-		var forecast func(string) api.Forecast
-		for _, s := range st.Services {
-			if s.Active == m.name && s.Run != "everywhere" {
-				if forecast == nil {
-					var risk api.Risk
-					if forecast, risk = drainForecasts(ctx, r.b, m.name); !risk.None() {
-						p.Risk = risk
-					}
-				}
-				p.Steps = append(p.Steps, api.Step{Text: "move " + s.Name + " to " + s.Standby, Who: api.List[string]{m.name, s.Standby}})
-				p.AddForecast(forecast(s.Name))
+		for i := range services {
+			s, home := &services[i], st.Services[i].Active
+			if s.Active != m.name || s.Run == "everywhere" {
+				continue
 			}
+			if forecasts[home] == nil {
+				var risk api.Risk
+				if forecasts[home], risk = drainForecasts(ctx, r.b, home); !risk.None() {
+					p.Risk = risk
+				}
+			}
+			p.Steps = append(p.Steps, api.Step{Text: "move " + s.Name + " to " + s.Standby, Who: api.List[string]{m.name, s.Standby}})
+			p.AddForecast(forecasts[home](s.Name))
+			s.Active, s.Standby = s.Standby, s.Active
 		}
 		p.Steps = append(p.Steps, api.Step{Text: "install, restart and wait until all services are protected", Who: api.List[string]{m.name}})
 	}

@@ -67,22 +67,39 @@ type UpgradeMember struct {
 	Installed string `json:"installed,omitempty"` // what a restart of its daemon would start, if that is another version
 }
 
-// UpgradeOrder says in which order the members that do not run a version are to be given it: those that carry no service first, so that each service moves once,
-// and to a node that has it; the witness last.
-func UpgradeOrder(members []UpgradeMember, version string, active func(name string) bool) []string {
-	var standby, carrying, witness []string
+// Workload ranks the services that are active on a node by the cost of moving them.
+type Workload int
+
+// The values of Workload, lowest first.
+const (
+	NoServices Workload = iota
+	ServicesWithoutData
+	ServicesWithData
+)
+
+// WorkloadOf returns the workload of one active service.
+func WorkloadOf(hasData bool) Workload {
+	if hasData {
+		return ServicesWithData
+	}
+	return ServicesWithoutData
+}
+
+// UpgradeOrder returns the members that do not run a version, in the order of their upgrade. The lowest workload comes first, because
+// services that move to a node before its upgrade must move again. Witnesses come last.
+func UpgradeOrder(members []UpgradeMember, version string, workloads map[string]Workload) []string {
+	var nodes, witnesses []string
 	for _, m := range members {
 		switch {
 		case m.Version == version:
 		case m.Role == "witness":
-			witness = append(witness, m.Name)
-		case active(m.Name):
-			carrying = append(carrying, m.Name)
+			witnesses = append(witnesses, m.Name)
 		default:
-			standby = append(standby, m.Name)
+			nodes = append(nodes, m.Name)
 		}
 	}
-	return slices.Concat(standby, carrying, witness)
+	slices.SortStableFunc(nodes, func(a, b string) int { return int(workloads[a] - workloads[b]) })
+	return append(nodes, witnesses...)
 }
 
 // ApproveRequest is an approver's word.

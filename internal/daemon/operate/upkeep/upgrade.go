@@ -18,7 +18,7 @@ import (
 func (b *Handlers) UpgradeStatus(ctx context.Context) (*api.UpgradeStatus, error) {
 	out := &api.UpgradeStatus{Known: state.FeatureLevel}
 	self := b.Release
-	var idle, remote []string
+	var remote []string
 	c := b.Cluster.Snapshot()
 	if err := c.Err(); err != nil {
 		return nil, api.Errorf(api.CodeFailed, "%v", err)
@@ -38,12 +38,15 @@ func (b *Handlers) UpgradeStatus(ctx context.Context) (*api.UpgradeStatus, error
 		one := api.UpgradeMember{Name: m.Name, Role: m.Role.String(), State: st.State, Version: m.Version, Level: max(1, m.Level)}
 		out.Members = append(out.Members, one)
 		out.Known = min(out.Known, one.Level)
-		if !status.HoldsAny(c, m.No) {
-			idle = append(idle, m.Name)
+	}
+	workloads := map[string]api.Workload{}
+	for i := range c.State().Services {
+		if s := &c.State().Services[i]; s.Lock.Holder.Node != 0 && !s.Stopped {
+			node := c.State().MemberName(s.Lock.Holder.Node)
+			workloads[node] = max(workloads[node], api.WorkloadOf(s.Lock.Data))
 		}
 	}
-	active := func(name string) bool { return !slices.Contains(idle, name) }
-	out.Order = api.UpgradeOrder(out.Members, self, active)
+	out.Order = api.UpgradeOrder(out.Members, self, workloads)
 	var restart []string
 	waiting := b.waitingForRestart(ctx)
 	for i := range out.Members {
@@ -55,16 +58,13 @@ func (b *Handlers) UpgradeStatus(ctx context.Context) (*api.UpgradeStatus, error
 	switch {
 	case len(restart) > 0:
 		out.Text = strings.Join(restart, "; ") + ". A daemon keeps running its old version until it is restarted"
-		first := slices.IndexFunc(out.Members, func(m api.UpgradeMember) bool { return m.Installed != "" })
-		name := out.Members[first].Name
-		if i := slices.IndexFunc(idle, func(n string) bool { return waiting[n] != "" }); i >= 0 {
-			name = idle[i]
-		}
+		installed := slices.DeleteFunc(slices.Clone(out.Members), func(m api.UpgradeMember) bool { return m.Installed == "" })
+		name := slices.MinFunc(installed, func(a, b api.UpgradeMember) int { return int(workloads[a.Name] - workloads[b.Name]) }).Name
 		out.Next = []string{"wait until hanode status shows PROTECTED, then run on " + name + ": systemctl restart hanode"}
 	case len(out.Order) > 0:
 		out.Text = fmt.Sprintf("%s; %s runs %s. Upgrade one member at a time, standbys first", versionsOf(out), b.Self, self)
 		out.Next = []string{"install the package on " + out.Order[0] + ", then restart its daemon when hanode status shows PROTECTED"}
-		if active(out.Order[0]) {
+		if workloads[out.Order[0]] != api.NoServices {
 			out.Next = []string{"hanode member drain " + out.Order[0] + ", then install the package, restart the daemon and run hanode member undrain " + out.Order[0]}
 		}
 		out.Next = append(out.Next, "or upgrade all members from here: hanode upgrade run --ssh")
