@@ -22,7 +22,8 @@ service "iscsi" {
   process "tgtd" {
     start = [
       "/bin/sh", "-efc",
-      "tgtd --foreground --iscsi portal=127.0.0.1:0 & until tgtadm --mode system --op show >/dev/null 2>&1; do kill -0 $!; sleep 0.02; done; for step; do tgtadm $step; done; wait $!",
+      # With its own control port (-C), tgtadm cannot reach a tgtd that hanode does not fence.
+      "tgtd -C 68 --foreground --iscsi portal=127.0.0.1:0 & until tgtadm -C 68 --mode system --op show >/dev/null 2>&1; do kill -0 $!; sleep 0.02; done; for step; do tgtadm -C 68 $step; done; wait $!",
       "tgtd",
 
       # Each line is one call of tgtadm. If one fails, the start fails.

@@ -137,6 +137,17 @@ func TestExampleISCSI(t *testing.T) {
 		c.a.Sh("rm /usr/local/sbin/tgtadm")
 		c.protectedOn(c.a)
 	})
+	c.step("the system's tgtd gets no target", func() {
+		c.b.Sh("systemctl start tgt")
+		if out, err := c.a.Try("hanode", "switchover", "iscsi", "--yes", "--skip-verify"); err == nil {
+			c.Errorf("the service has started although its port is taken:\n%s", out)
+		}
+		if targets := c.b.Sh("tgtadm --mode target --op show"); targets != "" {
+			c.Errorf("a daemon that hanode does not fence has:\n%s", targets)
+		}
+		c.b.Sh("systemctl kill --signal=KILL tgt; systemctl stop tgt; hanode service clear iscsi --yes")
+		c.protectedOn(c.a)
+	})
 	c.step("tgtd crashes", func() { c.restartsAfter("tgtd") })
 	c.survivesFaults(func() {
 		if got := c.w.Sh(identify); got != identity {
