@@ -12,6 +12,7 @@ import (
 
 	"github.com/hanode/hanode/internal/admin/cli"
 	"github.com/hanode/hanode/internal/admin/examples"
+	"github.com/hanode/hanode/internal/admin/ssh"
 	"github.com/hanode/hanode/internal/api"
 )
 
@@ -69,8 +70,15 @@ func runSpecExample(e *env, name string, nodes, vips []string) error {
 		}
 	}
 	x.Text = x.For(nodes, vips)
+	command := "hanode spec example " + name
+	for _, node := range nodes {
+		command += " --node " + ssh.Word(node)
+	}
+	for _, vip := range vips {
+		command += " --vip " + vip
+	}
 	return e.Print(x, func(w io.Writer) {
 		io.WriteString(w, x.Text)
-		e.Next("follow the steps in the comments, then run: hanode spec show > ha.hcl, hanode spec example " + name + " >> ha.hcl, hanode apply ha.hcl")
+		e.Next("follow the steps in the comments, then run: hanode spec show > ha.hcl, " + command + " >> ha.hcl, hanode apply ha.hcl")
 	})
 }

@@ -327,7 +327,7 @@ func (p *proc) exited(r *run, code int, sig syscall.Signal, err error, at cluste
 		if r.hint != "" {
 			e.Reason += "; " + r.hint
 		} else if e.Code == 0 && p.want && p.leftBehind(r) {
-			e.Reason = "it forked into the background; configure it to run in the foreground (often with an option such as --foreground, --nodaemon or \"daemon off\")"
+			e.Reason = "it exited with status 0 and left other processes running. If it has forked into the background, configure it to run in the foreground (often with an option such as --foreground, --nodaemon or \"daemon off\")"
 		}
 	}
 	p.show(func(v *ProcessState) { v.PID, v.Since, v.Status = 0, at, e.Reason })
