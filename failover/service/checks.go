@@ -101,7 +101,9 @@ func (s *Runner) judgeChecks(news string) {
 		if !s.checkIsFailing() {
 			s.checkFailed.Store(false)
 		}
-		s.noteReady(news)
+		if !s.isStarting() { // a check can pass before a promotion has ended
+			s.noteReady(news)
+		}
 		s.noteUpEverywhere()
 		s.noteWell()
 		s.RecordSteps()

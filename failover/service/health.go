@@ -281,6 +281,10 @@ func (s *Runner) onProcess(e supervise.Event) {
 			s.w.Event(state.Event{Kind: "process-restarted", Object: s.Name, Severity: "warn",
 				Text: fmt.Sprintf("process %s of %s is being restarted on %s: %s", e.Process, s.Name, s.w.Node, e.Reason)})
 		}
+		if e.Kind == supervise.StopKilled && s.w.Event != nil {
+			s.w.Event(state.Event{Kind: "process-killed", Object: s.Name, Severity: "warn",
+				Text: fmt.Sprintf("process %s of %s did not stop gracefully on %s: %s", e.Process, s.Name, s.w.Node, e.Reason)})
+		}
 		if e.Kind == supervise.Restarting && e.Role == supervise.Active {
 			s.reportRestart("process " + e.Process + ": " + e.Reason)
 		}

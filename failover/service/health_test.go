@@ -197,6 +197,13 @@ func TestTheLogHasExitCodesAndFailedStops(t *testing.T) {
 	})
 }
 
+func TestAKillAfterTheStopTimeoutIsAnEvent(t *testing.T) {
+	withRig(t, "", func(r *rig) {
+		r.onProcess(supervise.Event{Kind: supervise.StopKilled, Process: "p", Reason: "killed after 2m"})
+		r.wantRecorded("process p of db did not stop gracefully on a: killed after 2m")
+	})
+}
+
 func TestAHotStandbyIsNotReadyBeforeItsPromoteCommandHasSucceeded(t *testing.T) {
 	var reported decide.Health
 	s := bare(t, new(ended), func(e decide.Event) { reported = e.(decide.Health) })
@@ -206,10 +213,11 @@ func TestAHotStandbyIsNotReadyBeforeItsPromoteCommandHasSucceeded(t *testing.T) 
 	s.active.Store(true)
 	s.beginTimeline(orderOpen{epoch: 1, at: 1})
 	s.onCheck(agent.Status{Name: "port", State: agent.StateOK, LastOK: 1})
-	if s.Tend(2); reported.Ready {
+	s.Tend(2)
+	if s.TellHealth(); reported.Ready || s.readyAt != 0 {
 		t.Error("it is ready while its promote command is running")
 	}
-	if s.noteUp(); !reported.Ready {
+	if s.noteStarted("processes running"); !reported.Ready {
 		t.Error("it is not ready after its promotion")
 	}
 }

@@ -61,7 +61,7 @@ func TestThatAServiceIsReadyIsRecordedOnce(t *testing.T) {
 		Record: func(_ string, d state.Decision) { recorded = append(recorded, d) }}}
 	s.terms.Store(&cluster.ServiceSpec{})
 	s.active.Store(true)
-	s.openedAt, s.zero = now, now
+	s.openedAt, s.zero, s.health.up = now, now, true
 	for range 3 {
 		now += 5e8
 		s.judgeChecks("checks ok")

@@ -58,18 +58,27 @@ func (s *Runner) startTenure(ctx context.Context, o orderOpen) {
 	}
 	switch {
 	case len(s.Spec().Processes) == 0:
+	case s.replicator != nil:
+		s.AddStep("the database accepts writes", "")
 	case hot:
 		s.AddStepOf(state.StepNotified, "processes notified of their promotion", "")
 	default:
 		s.AddStep("processes started", "")
 	}
 	s.runHooks(ctx, "after-start", move)
+	s.noteStarted("processes running")
+	s.RecordSteps()
+}
+
+// noteStarted reports that a start of the processes has succeeded. The service is ready if its checks have already passed.
+func (s *Runner) noteStarted(how string) {
 	s.noteUp()
 	s.wakeChecks()
 	if len(s.Spec().Checks) == 0 {
-		s.noteReady("processes running")
+		s.noteReady(how)
+	} else if s.serving() {
+		s.judgeChecks("checks ok")
 	}
-	s.RecordSteps()
 }
 
 // startStandby starts what runs on a standby too.
@@ -213,11 +222,7 @@ func (s *Runner) startAgain(ctx context.Context, role string) {
 
 // noteStartedAgain reports that the processes run after a restart or an aborted move.
 func (s *Runner) noteStartedAgain(role string) {
-	s.noteUp()
-	s.wakeChecks()
-	if len(s.Spec().Checks) == 0 {
-		s.noteReady("processes running again")
-	}
+	s.noteStarted("processes running again")
 	s.mu.Lock()
 	untold := role == supervise.Active && s.told.Outcome == ""
 	s.mu.Unlock()

@@ -52,6 +52,7 @@ func TestChecksDoNotJudgeATenureThatTheRunnerHasNotBegun(t *testing.T) {
 	failed := agent.Status{Name: "alive", State: agent.StateFailed}
 	start := func(epoch cluster.Epoch) {
 		s.beginTimeline(orderOpen{epoch: epoch, at: 1})
+		s.noteUp()
 		s.onCheck(agent.Status{Name: "alive", State: agent.StateOK, LastOK: 1})
 	}
 	s.Extend(decide.Extend{Service: 1, Epoch: 1, Deadline: 100, First: true})
