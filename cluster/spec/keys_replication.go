@@ -92,6 +92,7 @@ func (d *decoder) replication(s *cluster.Spec, sv *cluster.ServiceSpec) {
 	d.database(sv)
 	d.engine(sv)
 	d.dataDirectory(s, sv)
+	d.replicationPort(s, sv)
 }
 
 func (d *decoder) database(sv *cluster.ServiceSpec) {
@@ -161,6 +162,16 @@ func (d *decoder) dataDirectory(s *cluster.Spec, sv *cluster.ServiceSpec) {
 				d.refer(sv, "/replication/data_directory", fmt.Sprintf("the data directory overlaps with %s of service %s", other, o.Name), "choose a separate directory")
 				return
 			}
+		}
+	}
+}
+
+// replicationPort refuses a port that an earlier database has on the same node. Its standbys would connect to the wrong server.
+func (d *decoder) replicationPort(s *cluster.Spec, sv *cluster.ServiceSpec) {
+	for i := 0; &s.Services[i] != sv; i++ {
+		if o, port := &s.Services[i], sv.Replication.Port; o.Replication != nil && port != 0 && o.Replication.Port == port && meet(o.Nodes, sv.Nodes) {
+			d.refer(sv, "/replication", fmt.Sprintf("service %s also replicates through port %d", o.Name, port), "set port to the one on which this database listens")
+			return
 		}
 	}
 }

@@ -27,8 +27,14 @@ func TestAReplicationBlockRefusesWhatDoesNotApply(t *testing.T) {
 	readers := func(nodes, database, more string) string {
 		return fmt.Sprintf("}\nservice \"r\" {\n nodes = %s\n vip \"10.0.0.9/24\" {}\n readers {\n database = %q\n }\n %s", nodes, database, more)
 	}
+	second := func(changes ...string) string {
+		return "}\n" + strings.NewReplacer(append(changes, `"db"`, `"o"`, "/srv/pg", "/srv/o", "  MORE\n}", "")...).Replace(service)
+	}
 	for _, c := range []struct{ old, new, want string }{
 		{"MORE", "", ""},
+		{"MORE", second(), "db also replicates through port 5432"},
+		{"MORE", second("engine ", "port = 5433\nengine "), ""},
+		{"MORE", second(`"a", "b"`, `"c", "d"`), ""},
 		{"MORE", "rewind {}", "WAL archiving"},
 		{"MORE", "drill {}", "hanode switchover"},
 		{"MORE", "backup \"x\" {\n exec = [\"/bin/true\"]\n}", "pg_basebackup"},
