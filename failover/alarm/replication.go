@@ -19,7 +19,7 @@ var (
 
 	DatabaseBehind = variant(StandbyBehind,
 		"the database of {object} is not in sync on {nodes}",
-		"keep this node running until a standby has caught up, because it may have the only complete data; see hanode status {object}")
+		"keep the primary running until a standby has caught up, because it may have the only complete data; see hanode status {object}")
 
 	ReadersOutdated = variant(NotReady,
 		"the readers of {object} get no current data on {node}: {why}",

@@ -269,6 +269,9 @@ func (v *View) refuseTarget(s *Service, to string) *Refusal {
 		r.Do = "try again when hanode status shows that " + to + " can take over"
 	case !reported:
 		r.Why, r.Do = to+" has not yet reported that it is ready to take over", "try again in a moment; if the problem persists, run hanode status on "+to
+	case s.unhealthy(m.No) && s.Spec.Readers != nil:
+		r.Why = to + " is not ready, which it is only while it has a current replica of " + s.Spec.Readers.Database
+		r.Do = "see hanode status " + s.Spec.Readers.Database + ", and hanode alarm list for the cause on " + to
 	case s.unhealthy(m.No):
 		r.Why = to + " is not ready, because a prerequisite is missing there or the service failed there recently"
 		r.Do = "run hanode alarm list to see the cause on " + to + ", then fix it or run hanode service clear " + s.Name
@@ -296,11 +299,11 @@ func (v *View) untilInSync(s *Service, to *Member) string {
 	return wait + ". If the active node is lost, hanode status shows how to start the service"
 }
 
-// justStarted says whether a node that could be meant, to or any other one than the active, began its present run a moment ago.
+// justStarted says whether a node that could be meant, to or any other one than the active, began its present run a moment ago, or is about to accept readers.
 func (v *View) justStarted(s *Service, to string) bool {
 	return slices.ContainsFunc(s.Spec.Nodes, func(name string) bool {
 		m := v.byName(name)
-		return m != nil && m.Fresh && m.No != v.Self && (to == "" || to == name)
+		return m != nil && (m.Fresh || v.expectsReaders(s, m)) && m.No != v.Self && (to == "" || to == name)
 	})
 }
 

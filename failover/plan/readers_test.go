@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/hanode/hanode/cluster"
@@ -30,6 +31,18 @@ func TestReadersLeaveThePrimaryAndOutdatedReplicas(t *testing.T) {
 		s.Spec.Readers, s.Spec.Failover, s.Reports[b] = &cluster.ReadersSpec{Database: "db"}, "manual", c.other
 		if to, kind, _ := v.Leave(s, Active{Outdated: c.outdated}); (to != nil) != c.moves || c.moves && (to.No != b || kind != "failback") {
 			t.Errorf("%s: %s to %+v", name, kind, to)
+		}
+	}
+}
+
+func TestAMoveOfReadersWaitsForAStandbyThatHasJustJoined(t *testing.T) {
+	for inSync, soon := range map[cluster.MemberSet]bool{cluster.SetOf(a, b): true, cluster.SetOf(a): false} {
+		v, s := scene(a)
+		_, db := neighbours(v)
+		db.Active, db.Facts = a, &Service{Lock: &lock.Service{InSync: inSync}}
+		s.Spec.Readers, s.Reports[b] = &cluster.ReadersSpec{Database: "db"}, Report{Unhealthy: true}
+		if _, r := v.Switchover(s, ""); r == nil || r.Soon != soon || !strings.Contains(r.Why, "current replica of db") {
+			t.Errorf("in sync %v: %+v", inSync, r)
 		}
 	}
 }

@@ -1,5 +1,8 @@
 package api
 
+// ReasonReadersOutdated is the reason for which a service with a readers block is not protected if its active node has no current replica.
+const ReasonReadersOutdated = "readers-outdated"
+
 // Replication describes a database that replicates its own data.
 type Replication struct {
 	Engine    string                `json:"engine"`

@@ -69,5 +69,7 @@ func (v *ReadVerdict) Update(now cluster.Instant, f Freshness, maxLag time.Durat
 	}
 	if (why == "") == (v.Why == "") || now.Sub(v.since) >= delay {
 		v.Why, v.since = why, 0
+	} else if why == "" {
+		v.Why = fmt.Sprintf("has been current for less than %s", currentFor)
 	}
 }

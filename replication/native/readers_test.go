@@ -38,7 +38,7 @@ func TestReadersLeaveAStandbyThatFallsBehind(t *testing.T) {
 	r.after(t, 2*time.Second, 0, 0, "")
 	r.after(t, 300*time.Millisecond, 0, 0, "max_lag")
 	r.serving = false
-	r.after(t, 2900*time.Millisecond, 10, 1000, "max_lag")
+	r.after(t, 2900*time.Millisecond, 10, 1000, "current for less than 3s")
 	r.after(t, 200*time.Millisecond, 10, 1000, "")
 	r.after(t, time.Hour, 0, 0, "") // nothing is written
 }

@@ -488,6 +488,8 @@ func reasonText(r string, v *api.Service) string {
 		return "check-failed: a check is failing, so clients may not be served. See hanode alarm list"
 	case api.ReasonCheckNotRun:
 		return "check-not-run: no check can run, so it is unknown whether clients are served. See hanode alarm list"
+	case api.ReasonReadersOutdated:
+		return "readers-outdated: the database on " + clean(v.Active) + " is stopped or behind, so queries fail or return outdated data"
 	case api.ReasonStartFailed:
 		return "start-failed: the last start or drill failed on " + clean(v.Standby)
 	case api.ReasonCheckPaused:

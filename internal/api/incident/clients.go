@@ -144,6 +144,7 @@ type tally struct {
 	served, unknown, stopped []string
 	full                     []string // those of served whose writes fail for lack of space
 	unchecked                []string // those of served of which no check can run
+	outdated                 []string // those of served whose readers get no current data
 	blocked                  []string // only reads are served
 	down                     []string // failed, held or overdue
 	remote                   []string // those of down that the other site may have taken over
@@ -162,6 +163,8 @@ func tallyOf(s *api.Status) (t tally) {
 				t.full = append(t.full, v.Name)
 			} else if slices.Contains(v.ProtectionReasons, api.ReasonCheckNotRun) {
 				t.unchecked = append(t.unchecked, v.Name)
+			} else if slices.Contains(v.ProtectionReasons, api.ReasonReadersOutdated) {
+				t.outdated = append(t.outdated, v.Name)
 			}
 		case c == api.ClientsNone:
 			t.stopped = append(t.stopped, v.Name)
@@ -234,6 +237,8 @@ func (t *tally) impact() string {
 	say(t.blocked, "answering reads, but commits are blocked.")
 	say(t.full, "running, but writes are failing.")
 	say(t.unchecked, "running, but no check confirms that clients are served.")
-	say(slices.DeleteFunc(slices.Clone(t.served), func(name string) bool { return slices.Contains(t.full, name) || slices.Contains(t.unchecked, name) }), "serving clients.")
+	say(t.outdated, "running, but queries fail or return outdated data.")
+	impaired := slices.Concat(t.full, t.unchecked, t.outdated)
+	say(slices.DeleteFunc(slices.Clone(t.served), func(name string) bool { return slices.Contains(impaired, name) }), "serving clients.")
 	return sentences(out...)
 }

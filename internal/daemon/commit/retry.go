@@ -40,7 +40,7 @@ func Passes(err error) (passing, bool) {
 	case errors.As(err, &own):
 		return own, true
 	case errors.As(err, &r) && r.Soon:
-		return passing{err, "a node that has just started: " + r.Why, PassesWithin}, true
+		return passing{err, "a node to become ready: " + r.Why, PassesWithin}, true
 	case errors.Is(err, decide.ErrMadeAnew):
 		return passing{err, "the service to restart with its new spec", PassesWithin}, true
 	}

@@ -58,9 +58,11 @@ func (n *Node) watchServices(ctx context.Context, st *api.Status) {
 		if s == nil || s.RunsEverywhere() {
 			continue
 		}
-		if why := s.Needs.ForTakeover(n.m.Now()); why != "" && !s.IsActive() {
+		if why := s.Needs.ForTakeover(n.m.Now()); why != "" && why != s.Needs.Outdated() && !s.IsActive() {
 			look.raise(alarm.NotReady, sv.Name, self, why)
-		} else if why := s.Needs.Outdated(); why != "" {
+		} else if why := s.Needs.Outdated(); why != "" && !s.IsActive() {
+			look.raise(alarm.NotReady.Do("see hanode status "+s.Spec().Readers.Database+"; this ends when the replica is current"), sv.Name, self, why)
+		} else if why != "" {
 			look.raise(alarm.ReadersOutdated, sv.Name, self, why)
 		} else if why := s.WhyStandbyFailed(); why != "" {
 			remedy := fmt.Sprintf("check hanode service logs %s, and fix the cause on %s. hanode restarts the standby automatically while the service is active", sv.Name, self)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
 )
 
@@ -45,6 +46,16 @@ func (in *inputs) addReplication(v *api.Service, spec *cluster.ServiceSpec) {
 		v.Note = "commits are waiting, because there is no standby and the replication mode is strict"
 	}
 	v.Replication = out
+}
+
+// addOutdatedReaders degrades a service with a readers block whose replica is outdated or does not answer. spec may be nil.
+func addOutdatedReaders(v *api.Service, spec *cluster.ServiceSpec, alarms []api.Alarm) {
+	outdated := func(a api.Alarm) bool {
+		return a.Code == alarm.ReadersOutdated.Code && a.Object == v.Name && a.Member == v.Active
+	}
+	if spec != nil && spec.Readers != nil && v.State == api.StateActive && v.Protection != api.Down && slices.ContainsFunc(alarms, outdated) {
+		v.Protection, v.ProtectionReasons = api.Degraded, append([]string{api.ReasonReadersOutdated}, v.ProtectionReasons...)
+	}
 }
 
 // standbyState translates the state of a database into the released values of api.Service.StandbyState.

@@ -51,8 +51,14 @@ func TestReplicationKeepsReadersOnACurrentStandby(t *testing.T) {
 	readsFrom("a", "t")
 	b.kill("a")
 	t.Log("readers were back after", readsFrom("b", "f"))
+	if plan := b.hanodeOK("service", "stop", "db", "--plan"); !strings.Contains(plan, "queries to read fail") {
+		t.Errorf("the plan does not mention the readers:\n%s", plan)
+	}
 	b.hanodeOK("service", "stop", "db", "--yes")
 	b.awaitAlarm("not-ready", "the readers of read get no current data on b")
+	if impact := b.clusterStatus().Headline.Impact; impact != "read is running, but queries fail or return outdated data." {
+		t.Errorf("the headline says %q", impact)
+	}
 	events := b.hanodeOK("events", "-n", "200", "--json")
 	if moved, failed := strings.Count(events, "read moved from"), strings.Count(events, "read failed over automatically"); moved != 6 || failed != 1 {
 		t.Errorf("the readers have moved %d times, and failed over %d times:\n%s", moved, failed, b.hanodeOK("events", "-n", "60"))

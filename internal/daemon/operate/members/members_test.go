@@ -162,7 +162,7 @@ func TestDrainingANode(t *testing.T) {
 	when("standby just started", func(r *rig) {
 		noStandby(r)
 		r.Step(decide.Received{From: 2, Frame: &decide.Beat{Inc: 2}})
-	}, "waiting for a node that has just started", "error(refused)", "no other node can take db", nothingLogged)
+	}, "waiting for a node to become ready", "error(refused)", "no other node can take db", nothingLogged)
 	when("capacity for one of two", func(r *rig) {
 		r.ApplySpec("node \"b\" { capacity = 1 }\n" + daemontest.Service("db", "load = 1") + daemontest.Service("web", "load = 1"))
 		r.Grant("web", "a")

@@ -289,7 +289,7 @@ func (b *Handlers) Desire(ctx context.Context, o api.Order, service, want string
 			addRestoreRisk(plan, b.Cluster.Snapshot().State(), service)
 		}
 		if want == "stop" {
-			plan.Warnings = b.Replicas.StopWarnings(ctx, service)
+			plan.Warnings = append(b.Replicas.StopWarnings(ctx, service), b.readersFail(service)...)
 		}
 		if (want == "stop" || want == "restart") && len(on) > 0 {
 			AddStopRisk(plan, b.Cluster.Snapshot().State().Compiled().Service(service))
