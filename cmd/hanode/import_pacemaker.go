@@ -86,7 +86,7 @@ func runImportPacemaker(ctx context.Context, e *env, files []string, o importOpt
 	} else if errors.Is(err, pacemaker.ErrNoNodes) {
 		return &api.Error{Code: api.CodeInvalid, What: "cannot import " + in.File, Why: err.Error(), Do: "name the nodes with --nodes a=HOST,b=HOST, where HOST is the name in Pacemaker, or " + exportCIB}
 	} else if err != nil {
-		return &api.Error{Code: api.CodeInvalid, What: "cannot import " + in.File, Why: err.Error(), Do: "check --nodes, or import a part of the resources if it is too large. If it is incomplete, " + exportCIB}
+		return &api.Error{Code: api.CodeInvalid, What: "cannot import " + in.File, Why: err.Error(), Do: "if it is too large, import a part of the resources. If a node's name is wrong, correct --nodes. If it is incomplete, " + exportCIB}
 	}
 	if o.diagnose {
 		return e.diagnosed(r.Nodes, findingDiagnostics(r.Findings), func() { e.Next("hanode import pacemaker " + strings.Join(files, " ")) })

@@ -263,7 +263,7 @@ func (c *converter) mode(r *resource, volume string) string {
 		case !oneOf(letter, "A B C"):
 			c.drbd.fates[p] = missing("the protocol must be A, B or C")
 		case modeOf(p) != mode:
-			c.drbd.fates[p] = fate{convert.Otherwise, "a volume has one mode for all of its replicas, which is " + mode + ". For a distant replica, write a remote block"}
+			c.drbd.fates[p] = missing("a volume has one mode for all of its replicas, which is " + mode + ". For a distant replica, remove its node from nodes, and write a remote block")
 		case letter == "A":
 			c.drbd.fates[p] = fate{convert.Otherwise, `mode = "async", in which a failover needs hanode force. Use "sync" for automatic failover`}
 		case letter == "B":
@@ -273,7 +273,7 @@ func (c *converter) mode(r *resource, volume string) string {
 		}
 	}
 	if section == nil {
-		c.tell(r.element, convert.Otherwise, "its resource file was not given, so the import assumes protocol C, a disk on every node, and no volume that the CIB does not use")
+		c.tell(r.element, convert.Otherwise, "its resource file was not given, so the import assumes the mode "+mode+", a disk on every node, and no volume that the CIB does not use")
 	} else {
 		if !slices.Contains(r.usage.volumes, volume) {
 			r.usage.volumes = append(r.usage.volumes, volume)

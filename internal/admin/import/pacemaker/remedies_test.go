@@ -53,7 +53,7 @@ func TestAReasonIsTrueAndHasARemedy(t *testing.T) {
 	requireMeanings(t, []meaning{
 		{name: "an agent that controls no power", resources: `<primitive id="f" class="stonith" type="fence_sbd"/>`, want: list("does not control the power"), not: list("pcmk_host_list")},
 		{name: "protocol C in a mesh", resources: onVolume(data()), constraints: onDRBD, res: mesh("", "C"), want: list(" carried protocol C"), not: list("distant replica")},
-		{name: "another protocol in a mesh", resources: onVolume(data()), constraints: onDRBD, res: mesh("protocol A; connection {}", "C"), want: list("otherwise protocol C", "which is async")},
+		{name: "another protocol in a mesh", resources: onVolume(data()), constraints: onDRBD, res: mesh("protocol A; connection {}", "C"), want: list("not-carried protocol C", "which is async")},
 		{name: "another device", resources: onVolume(data()), constraints: onDRBD, res: "resource r0 { device minor 7; }", want: list("its device is /dev/drbd0", "only /dev/drbd7", "import again")},
 		{name: "an unused volume", resources: onVolume(data()), constraints: onDRBD, res: twoVolumes, want: list(comment, "uses its volume 1. Add"), not: list("carried resource r0")},
 		{name: "a ping without a rule", resources: ping("192.0.2.1"), want: list("no rule bans"), not: list("several hosts")},

@@ -316,6 +316,7 @@ func (c *converter) filesystem(s *service, fs *resource) {
 			return
 		} else if oneOf(name, "subvol subvolid") {
 			source += "," + o
+			c.add(c.at(fs.element), convert.Missing, "other subvolumes of "+oneLine(fs.device()), "the steps copy only the subvolumes that the CIB names. List all of them with btrfs subvolume list, and copy any others yourself")
 		} else if !oneOf(name, neutralOptions) {
 			lost = append(lost, name)
 		}
