@@ -27,7 +27,7 @@ service "app" {
   process "compose" {
     dir               = "/srv/app"
     runtime_directory = "/run/app-docker"
-    env               = { DOCKER_HOST = "unix:///run/app-docker/docker.sock" }
+    env               = { DOCKER_HOST = "unix:///run/app-docker/docker.sock", COMPOSE_HTTP_TIMEOUT = "600" }
     start = [
       "/usr/bin/unshare", "--cgroup", "--mount", "--propagation=slave", "/bin/sh", "-ec", "eval \"$@\"", "compose",
 
@@ -48,15 +48,16 @@ service "app" {
       "  --data-root=$root --pidfile=/run/docker/pid --restart=false &",
       "until docker version >/dev/null 2>&1; do kill -0 $!; sleep 0.05; done;",
 
-      # Load the images if this node does not have this version of the file yet.
-      "version=$(stat -c '%s %y' docker-images.tar);",
-      "grep -qsxF \"$version\" $root/loaded || { rm -f $root/loaded; docker load -i docker-images.tar; sync -f $root; echo \"$version\" >$root/loaded; };",
+      # Load the images if the file or this node's images have changed since the last load.
+      "versions() { stat -c '%s %y' docker-images.tar; docker images --format '{{.Repository}}:{{.Tag}} {{.ID}}' | sort; };",
+      "versions | cmp -s - $root/loaded || { rm -f $root/loaded; docker load -i docker-images.tar; sync -f $root; versions >$root/loaded; };",
 
       # The containers and networks of this node's last run may be out of date.
       "docker ps -aq | xargs -r docker rm --force; docker network prune --force;",
       "exec docker-compose up --no-build --no-color",
     ]
     start_timeout = "10m"
+    stop_timeout  = "2m" # longer than any stop_grace_period
   }
 
   check "db" {

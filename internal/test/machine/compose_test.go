@@ -144,6 +144,15 @@ func TestExampleCompose(t *testing.T) {
 			c.Errorf("the worker started in the versions %v, want 1 on a, 1 on b and 2 on a", starts)
 		}
 	})
+	c.step("a start returns a tag to the saved image", func() {
+		const image = privateDocker + "docker inspect -f '{{.Id}}' redis:7"
+		saved := c.a.Sh(image)
+		c.a.Sh(privateDocker + "docker commit app_db_1 redis:7 || docker commit app-db-1 redis:7; hanode service restart app --yes")
+		c.protectedOn(c.a)
+		if now := c.a.Sh(image); now != saved {
+			c.Errorf("redis:7 is %s, but the other node would run %s", now, saved)
+		}
+	})
 	c.step("dockerd crashes", func() { c.restartsAfter("dockerd") })
 	c.survivesFaults(func() {})
 	c.step("drill", func() {
