@@ -96,7 +96,7 @@ func (l *limits) apply(ctx context.Context, pid int, memoryMax int64, weight int
 		}
 	}
 	if l.oomFile == "" {
-		return fmt.Errorf("%w in %s", errNoMemoryLimit, filepath.Dir(group))
+		return fmt.Errorf("%w in %s; boot with systemd.unified_cgroup_hierarchy=1, and without cgroup_disable=memory", errNoMemoryLimit, filepath.Dir(group))
 	}
 	return nil
 }
