@@ -263,7 +263,7 @@ func (c *converter) mode(r *resource, volume string) string {
 		case !oneOf(letter, "A B C"):
 			c.drbd.fates[p] = missing("the protocol must be A, B or C")
 		case modeOf(p) != mode:
-			c.drbd.fates[p] = missing("a volume has one mode for all of its replicas, which is " + mode + ". For a distant replica, remove its node from nodes, and write a remote block")
+			c.drbd.fates[p] = missing("a volume has one mode for all of its replicas, which is " + mode + ". For a distant replica, remove its node from nodes, write a remote block, and set the mode of the local replicas")
 		case letter == "A":
 			c.drbd.fates[p] = fate{convert.Otherwise, `mode = "async", in which a failover needs hanode force. Use "sync" for automatic failover`}
 		case letter == "B":
