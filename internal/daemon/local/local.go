@@ -84,4 +84,5 @@ type Report struct {
 	ListensUDP []string
 	Down       string // why it does not serve; "" if no reason is known
 	Recovering bool   // it is ready again, but Down has not ended yet
+	Outdated   bool   // the database of its readers block is not current here
 }

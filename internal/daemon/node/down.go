@@ -61,7 +61,7 @@ func (n *Node) watchServices(ctx context.Context, st *api.Status) {
 		if why := s.Needs.ForTakeover(n.m.Now()); why != "" && why != s.Needs.Outdated() && !s.IsActive() {
 			look.raise(alarm.NotReady, sv.Name, self, why)
 		} else if why := s.Needs.Outdated(); why != "" && !s.IsActive() {
-			look.raise(alarm.NotReady.Do("see hanode status "+s.Spec().Readers.Database+"; this ends when the replica is current"), sv.Name, self, why)
+			look.raise(alarm.NotReady.Do("if this lasts, see hanode status "+s.Spec().Readers.Database), sv.Name, self, why)
 		} else if why != "" {
 			look.raise(alarm.ReadersOutdated, sv.Name, self, why)
 		} else if why := s.WhyStandbyFailed(); why != "" {

@@ -85,7 +85,7 @@ func (r running) Service(name string) local.Service {
 // Report returns what only this node knows about the service.
 func (s *hosted) Report(self string) local.Report {
 	out := local.Report{Spec: s.Spec(), Checks: checksOf(s, self), Names: namesOf(s), Listens: s.listens(false), ListensUDP: s.listens(true), Down: s.WhyDown(),
-		Recovering: s.Recovering()}
+		Recovering: s.Recovering(), Outdated: s.Needs.Outdated() != ""}
 	for _, p := range s.Processes() {
 		out.Processes = append(out.Processes, api.Process{Name: p.Name, State: p.State, PID: p.PID, Restarts: p.Restarts})
 	}

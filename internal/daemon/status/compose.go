@@ -88,7 +88,7 @@ func (in *inputs) compose() (*api.Status, map[string]*outage) {
 		addFailedCheck(v, st.Alarms)
 		addChecksNotRun(v, st.Alarms, in.cluster.State(), in.cluster.Wall())
 		addFullVolume(v, st.Alarms)
-		addOutdatedReaders(v, spec, st.Alarms)
+		in.addOutdatedReaders(v)
 		addDisconnectedActive(v, st.Alarms)
 		if e := in.sites[v.Name]; e != nil && v.Site == e.shared.Holder {
 			e.cover(v)

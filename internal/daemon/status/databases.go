@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/hanode/hanode/cluster"
-	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/internal/api"
 )
 
@@ -48,12 +47,14 @@ func (in *inputs) addReplication(v *api.Service, spec *cluster.ServiceSpec) {
 	v.Replication = out
 }
 
-// addOutdatedReaders degrades a service with a readers block whose replica is outdated or does not answer. spec may be nil.
-func addOutdatedReaders(v *api.Service, spec *cluster.ServiceSpec, alarms []api.Alarm) {
-	outdated := func(a api.Alarm) bool {
-		return a.Code == alarm.ReadersOutdated.Code && a.Object == v.Name && a.Member == v.Active
+// addOutdatedReaders degrades a service with a readers block whose replica is outdated or does not answer. Only its active node knows that.
+func (in *inputs) addOutdatedReaders(v *api.Service) {
+	reports := func(v *api.Service) bool {
+		return v != nil && slices.Contains(v.ProtectionReasons, api.ReasonReadersOutdated)
 	}
-	if spec != nil && spec.Readers != nil && v.State == api.StateActive && v.Protection != api.Down && slices.ContainsFunc(alarms, outdated) {
+	own, peer := in.services[v.Name].report, in.peers[v.Active]
+	outdated := v.Active == in.self && own != nil && own.Outdated || v.Active != in.self && peer != nil && reports(peer.Service(v.Name))
+	if outdated && v.State == api.StateActive && v.Protection != api.Down {
 		v.Protection, v.ProtectionReasons = api.Degraded, append([]string{api.ReasonReadersOutdated}, v.ProtectionReasons...)
 	}
 }

@@ -2,6 +2,7 @@ package lab
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -49,6 +50,9 @@ func TestReplicationKeepsReadersOnACurrentStandby(t *testing.T) {
 	}
 	b.hanodeOK("switchover", "db", "--yes")
 	readsFrom("a", "t")
+	if reasons := b.clusterStatus().Service("read").ProtectionReasons; slices.Contains(reasons, api.ReasonReadersOutdated) {
+		t.Errorf("the readers have just moved to a current standby, and are degraded for %v", reasons)
+	}
 	b.kill("a")
 	t.Log("readers were back after", readsFrom("b", "f"))
 	if plan := b.hanodeOK("service", "stop", "db", "--plan"); !strings.Contains(plan, "queries to read fail") {
