@@ -9,6 +9,7 @@ import (
 	"net"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -246,8 +247,16 @@ func TestReplicationOfMariaDBLosesNoCommit(t *testing.T) {
 	// The standby has received commits that it cannot replay yet, and the primary has some that never returned.
 	b.on("a", `setsid mariadb -e "lock table app.acks read; do sleep(3)" >/dev/null 2>&1 &`)
 	w.awaitCommits()
-	must(t, b.bed.world.Cut(b.ctx, b.host("a"), b.host("b")))
-	must(t, sleep(b.ctx, 200*time.Millisecond))
+	// The writers may be waiting for commits that the standby already has, so another client makes one that it does not get.
+	late, err := r.connect(b, jobVIP)
+	must(t, err)
+	defer late.Close()
+	must(t, b.bed.world.Isolate(b.ctx, b.host("b"), client))
+	b.until("only b has a commit", func() bool {
+		go late.insert(-1)
+		ids, _ := late.ids()
+		return slices.Contains(ids, "-1")
+	})
 	b.kill("b")
 	must(t, b.bed.world.Heal(b.ctx))
 	w.awaitCommits()
