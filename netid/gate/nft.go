@@ -33,9 +33,16 @@ const nftMaxAddresses = 256
 // kernel's own start of the time-out, and for a late tick. It grows when the kernel was seen to be slower, up to
 // nftMaxSlack, and shrinks again.
 const (
-	nftSlack    = 5 * time.Millisecond
-	nftTick     = 2 * time.Millisecond
-	nftMaxSlack = 80 * time.Millisecond
+	nftSlack    = nftTick + 3*time.Millisecond
+	nftMaxSlack = nftTick + 80*time.Millisecond
+)
+
+const (
+	// nftTick is how far jiffies can lag. While a hypervisor does not run the CPU that advances them, another CPU waits for five
+	// ticks before it does so (MAX_STALLED_JIFFIES). A tick is 4 ms with HZ = 250.
+	nftTick = 25 * time.Millisecond
+	// nftMinTimeout is one tick with HZ = 100. Some kernels round a shorter timeout to 0, which never expires.
+	nftMinTimeout = 10 * time.Millisecond
 )
 
 // nftGate is the gate as nftables sets: a packet is dropped when its address is known and not open. The rules are of the
@@ -355,7 +362,7 @@ func (n *nftGate) send(slot uint32, deadline cluster.Instant) error {
 	for range 4 {
 		now := boottime.Now()
 		timeout := deadline.Sub(now) - n.slack
-		if timeout < time.Millisecond {
+		if timeout < nftMinTimeout {
 			break
 		}
 		b.open.setTimeout(timeout)
@@ -364,10 +371,10 @@ func (n *nftGate) send(slot uint32, deadline cluster.Instant) error {
 		}
 		took := boottime.Now().Sub(now)
 		if took+nftTick <= n.slack {
-			n.slack = max(nftSlack, n.slack-n.slack/16)
+			n.slack = max(nftSlack, n.slack-(n.slack-nftTick)/16)
 			return nil
 		}
-		n.slack = min(nftMaxSlack, max(2*n.slack, took+2*nftTick))
+		n.slack = min(nftMaxSlack, max(2*n.slack-nftTick, took+nftSlack))
 	}
 	return sendBatch(n.sock, &b.shut)
 }

@@ -108,7 +108,7 @@ func liveTest(kernel enforcer, log *slog.Logger) error {
 }
 
 func liveSteps(kernel enforcer, conn *net.UDPConn) error {
-	const lease = 30 * time.Millisecond // more than what form nft takes off
+	const lease = nftSlack + 2*nftMinTimeout // more than what form nft takes off
 	if err := kernel.refresh(testSlot, 0); err != nil {
 		return err
 	}
