@@ -389,7 +389,7 @@ func (g *Gate) ForgetStrangers() ([]netip.Addr, error) {
 
 // Refresh sets the deadline of a service on CLOCK_BOOTTIME of this process: the kernel drops from then on. Earlier than
 // the current one shortens. One in the past, or 0, shuts. A service without addresses has nothing to open. In the eBPF
-// forms it is one store and one reading of the clock; in form nft one transaction, and the set closes 5 to 80 ms early.
+// forms it is one store and one reading of the clock; in form nft one transaction, and the set closes early (see nftSlack).
 func (g *Gate) Refresh(svc cluster.ServiceNo, deadline cluster.Instant) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -101,13 +101,17 @@ func TestTheVIPFallsSilentAtTheDeadlineWhenTheDaemonIsKilledOrStopped(t *testing
 				told = append(told, c.rest()...)
 				set, deadline := told[len(told)-2], told[len(told)-1] // the last one that was told may not have been set
 				waitFor(deadline)
+				mostEarly := 82 * time.Millisecond
+				if form == NFT { // jiffies can also lag when the timeout starts
+					mostEarly = 130 * time.Millisecond
+				}
 				for who, st := range map[string]*stream{"outside": outside, "host itself": local} {
 					st.end()
 					last, n := st.answered()
 					if n < 50 || last >= deadline {
 						t.Errorf("%s: %d answers, the last to a request sent %v after the deadline", who, n, last.Sub(deadline))
 					}
-					if early := set.Sub(st.refused()); tier.IsTiming() && early > nftMaxSlack+nftTick {
+					if early := set.Sub(st.refused()); tier.IsTiming() && early > mostEarly {
 						t.Errorf("%s: shut %v before the deadline", who, early)
 					}
 					t.Logf("%s: %d answers, the last %v before the deadline", who, n, deadline.Sub(last))

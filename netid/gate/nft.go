@@ -29,22 +29,6 @@ const (
 // nftMaxAddresses bounds the addresses of one service, whose refresh is one message to the kernel.
 const nftMaxAddresses = 256
 
-// nftSlack is how much earlier than the deadline a time-out ends: for the time between reading the clock and the
-// kernel's own start of the time-out, and for a late tick. It grows when the kernel was seen to be slower, up to
-// nftMaxSlack, and shrinks again.
-const (
-	nftSlack    = nftTick + 3*time.Millisecond
-	nftMaxSlack = nftTick + 80*time.Millisecond
-)
-
-const (
-	// nftTick is how far jiffies can lag. While a hypervisor does not run the CPU that advances them, another CPU waits for five
-	// ticks before it does so (MAX_STALLED_JIFFIES). A tick is 4 ms with HZ = 250.
-	nftTick = 25 * time.Millisecond
-	// nftMinTimeout is one tick with HZ = 100. Some kernels round a shorter timeout to 0, which never expires.
-	nftMinTimeout = 10 * time.Millisecond
-)
-
 // nftGate is the gate as nftables sets: a packet is dropped when its address is known and not open. The rules are of the
 // kind that nft(8) can list.
 type nftGate struct {
@@ -62,7 +46,7 @@ type nftGate struct {
 	sock  *nlmsg.Socket
 	slots map[uint32]*batches
 	until map[uint32]cluster.Instant // the last deadline of each slot
-	slack time.Duration
+	slack nftSlack
 }
 
 // arpOut is NF_ARP_OUT of include/uapi/linux/netfilter_arp.h.
@@ -85,7 +69,7 @@ func limitWait[C interface{ SetReadDeadline(time.Time) error }](socket C) error 
 
 // newNFTGate installs the tables with all of vips shut. It keeps the map.
 func newNFTGate(table string, vips map[netip.Addr]uint32) (_ *nftGate, err error) {
-	n := &nftGate{table: table, vips: vips, slots: make(map[uint32]*batches), until: make(map[uint32]cluster.Instant), slack: nftSlack}
+	n := &nftGate{table: table, vips: vips, slots: make(map[uint32]*batches), until: make(map[uint32]cluster.Instant), slack: newNFTSlack(kernelTick())}
 	if _, err := nftTables(n.own); err != nil { // fails at once on a kernel without nf_tables
 		return nil, err
 	}
@@ -361,20 +345,18 @@ func (n *nftGate) send(slot uint32, deadline cluster.Instant) error {
 	}
 	for range 4 {
 		now := boottime.Now()
-		timeout := deadline.Sub(now) - n.slack
-		if timeout < nftMinTimeout {
+		left := deadline.Sub(now)
+		timeout := n.slack.timeout(left)
+		if timeout == 0 {
 			break
 		}
 		b.open.setTimeout(timeout)
 		if err := sendBatch(n.sock, &b.open); err != nil {
 			return errors.Join(err, sendBatch(n.sock, &b.shut))
 		}
-		took := boottime.Now().Sub(now)
-		if took+nftTick <= n.slack {
-			n.slack = max(nftSlack, n.slack-(n.slack-nftTick)/16)
+		if n.slack.confirm(left, timeout, boottime.Now().Sub(now)) {
 			return nil
 		}
-		n.slack = min(nftMaxSlack, max(2*n.slack-nftTick, took+nftSlack))
 	}
 	return sendBatch(n.sock, &b.shut)
 }

@@ -108,7 +108,10 @@ func liveTest(kernel enforcer, log *slog.Logger) error {
 }
 
 func liveSteps(kernel enforcer, conn *net.UDPConn) error {
-	const lease = nftSlack + 2*nftMinTimeout // more than what form nft takes off
+	lease := 30 * time.Millisecond
+	if kernel.form() == NFT { // with less, a slow transaction would close the gate, and its expiry would not be tested
+		lease = newNFTSlack(kernelTick()).lag + nftMaxDelay + 2*nftMinTimeout
+	}
 	if err := kernel.refresh(testSlot, 0); err != nil {
 		return err
 	}
