@@ -44,7 +44,8 @@ func (s *Runner) Tend(now cluster.Instant) {
 	if s.dormant.Load() && !s.w.IsStopped(s.No) && s.dormant.Swap(false) {
 		s.postOrder(orderStandby{})
 	}
-	runs := len(s.procs.Processes()) > 0 && s.allRunning() && !s.awaitsChecks()
+	starting, running := s.starting.Load(), s.allRunning()
+	runs := !starting && running && len(s.procs.Processes()) > 0 && !s.awaitsChecks()
 	s.mu.Lock()
 	change := runs && !s.health.up && s.outage.fell != 0 && s.health.unhealthy == ""
 	if change { // what had ended runs again
@@ -56,7 +57,8 @@ func (s *Runner) Tend(now cluster.Instant) {
 	}
 	unchecked := s.health.unchecked && s.readyAt != 0 && len(s.Spec().Checks) > 0
 	change = o.look(now, s.wasReady(), s.health.up && !unchecked && s.health.unhealthy == "") || change
-	if s.serving() && o.why == "" && s.readyAt == 0 && s.pastStart() && now.Sub(s.startedAt()) >= provesItself {
+	finishing := starting && running && s.unsuccessfulCheck() == ""
+	if s.serving() && !finishing && o.why == "" && s.readyAt == 0 && s.pastStart() && now.Sub(s.startedAt()) >= provesItself {
 		o.begin(s.notInTime(""), now)
 		change = true
 	}
@@ -77,13 +79,7 @@ func (s *Runner) wasReady() cluster.Instant {
 // notInTime says that the service has not become ready within the time that its processes have for it. why: what its checks say. Called with mu held.
 func (s *Runner) notInTime(why string) string {
 	most := remedy.StartTimeout(s.Spec())
-	if why == "" {
-		for _, c := range s.checks {
-			if c.State != agent.StateOK {
-				why = "check " + c.Name + ": " + c.Output
-			}
-		}
-	}
+	why = cmp.Or(why, s.unsuccessfulCheck())
 	text := "it did not become ready"
 	if most > 0 {
 		text = fmt.Sprintf("it did not become ready within start_timeout = %s", most)
@@ -92,6 +88,16 @@ func (s *Runner) notInTime(why string) string {
 		text += ": " + why
 	}
 	return text
+}
+
+// unsuccessfulCheck describes a check whose last result is not a success, or returns "". It requires mu.
+func (s *Runner) unsuccessfulCheck() string {
+	for _, c := range s.checks {
+		if c.State != agent.StateOK {
+			return "check " + c.Name + ": " + c.Output
+		}
+	}
+	return ""
 }
 
 // WhyDown is why a service that is active here does not serve; "": it does, as far as this node knows.

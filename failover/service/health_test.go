@@ -221,3 +221,25 @@ func TestAHotStandbyIsNotReadyBeforeItsPromoteCommandHasSucceeded(t *testing.T) 
 		t.Error("it is not ready after its promotion")
 	}
 }
+
+func TestALongPromotionIsNeitherFailedNorReady(t *testing.T) {
+	for health, probe := range map[string]error{"unready": nil, "failed failover": errInjected} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newRig(t, "hot check")
+			r.config.Spec.Processes[0].Promote = []string{"promote"}
+			r.start()
+			r.inject("start-active", errHangs)
+			r.inject("probe", probe)
+			r.promote()
+			for range 25 { // start_timeout is 10 s
+				time.Sleep(time.Second)
+				r.Tend(r.w.Now())
+			}
+			if why := r.WhyDown(); (why != "") != (probe != nil) {
+				t.Errorf("with the check result %v, it is down because %q", probe, why)
+			}
+			r.TellHealth()
+			r.wantHealth(health)
+		})
+	}
+}

@@ -46,6 +46,7 @@ func (s *Runner) startTenure(ctx context.Context, o orderOpen) {
 		s.RecordSteps()
 		return
 	}
+	defer s.beginStart()()
 	if err := s.unlessStopped(ctx, func(ctx context.Context) error {
 		return s.procs.Start(ctx, supervise.Active, cluster.Epoch(s.epoch.Load()))
 	}); err != nil {
@@ -68,6 +69,12 @@ func (s *Runner) startTenure(ctx context.Context, o orderOpen) {
 	s.runHooks(ctx, "after-start", move)
 	s.noteStarted("processes running")
 	s.RecordSteps()
+}
+
+// beginStart keeps Tend from judging a start by its running processes. A promotion and the hooks have their own time limits.
+func (s *Runner) beginStart() (end func()) {
+	s.starting.Store(true)
+	return func() { s.starting.Store(false) }
 }
 
 // noteStarted reports that a start of the processes has succeeded. The service is ready if its checks have already passed.
@@ -179,6 +186,7 @@ func (s *Runner) resumeTenure(ctx context.Context, o orderRestore) {
 		return
 	}
 	s.halted.Store(false)
+	defer s.beginStart()()
 	err := s.unlessStopped(ctx, func(ctx context.Context) error {
 		return s.procs.Start(ctx, supervise.Active, cluster.Epoch(s.epoch.Load()))
 	})
@@ -210,6 +218,7 @@ func (s *Runner) startAgain(ctx context.Context, role string) {
 		return
 	}
 	s.halted.Store(false)
+	defer s.beginStart()()
 	if err := s.unlessStopped(ctx, func(ctx context.Context) error { return s.procs.Start(ctx, role, cluster.Epoch(s.epoch.Load())) }); err != nil {
 		if !errors.Is(err, context.Canceled) {
 			s.noteFailure("cannot restart the processes: "+err.Error(), supervise.Then(err, s.Spec().OnFailure.Then))
