@@ -140,9 +140,12 @@ func (c *converter) storage(s *service) {
 			continue
 		}
 		r.replica = idle[slices.Index(sources, r.source())]
+		if !r.replica.usage.any() {
+			c.reportOthers(r, "file systems next to "+oneLine(r.device()), "lsblk")
+		}
 		r.replica.usage.unnamed = 1
 		s.verifyOnDRBD(r)
-		c.tell(r.params["device"], convert.Otherwise, "the import assumes that this device is on DRBD, which nothing else uses. The first step verifies that. Other logical volumes are not copied")
+		c.tell(r.params["device"], convert.Otherwise, "the import assumes that this device is on DRBD, which nothing else uses. The first step verifies that")
 	}
 	for _, guest := range guests {
 		for _, r := range slices.Backward(guest.earlier()) {
@@ -164,9 +167,14 @@ func (c *converter) storage(s *service) {
 	for _, r := range s.members {
 		c.refuseRawUse(r, len(replicas) > 0)
 		if m := drbdPartition.FindStringSubmatch(r.device()); m != nil && r.replica != nil {
-			c.add(c.at(r.element), convert.Missing, "other partitions of "+oneLine(m[1]+m[2]), "the steps copy only the partitions that the CIB names. List all of them with lsblk, and copy any others yourself")
+			c.reportOthers(r, "partitions of "+oneLine(m[1]+m[2]), "lsblk")
 		}
 	}
+}
+
+// reportOthers reports that r may use only a part of a DRBD device. command lists all parts.
+func (c *converter) reportOthers(r *resource, parts, command string) {
+	c.add(c.at(r.element), convert.Missing, "other "+parts, "the steps copy only those that the CIB names. List all of them with "+command+", and copy any others yourself")
 }
 
 func (s *service) verifyOnDRBD(r *resource) {
@@ -316,7 +324,7 @@ func (c *converter) filesystem(s *service, fs *resource) {
 			return
 		} else if oneOf(name, "subvol subvolid") {
 			source += "," + o
-			c.add(c.at(fs.element), convert.Missing, "other subvolumes of "+oneLine(fs.device()), "the steps copy only the subvolumes that the CIB names. List all of them with btrfs subvolume list, and copy any others yourself")
+			c.reportOthers(fs, "subvolumes of "+oneLine(fs.device()), "btrfs subvolume list")
 		} else if !oneOf(name, neutralOptions) {
 			lost = append(lost, name)
 		}
@@ -377,7 +385,8 @@ func (c *converter) replication(s *service, r *resource) {
 // volumeGroup reports LVM on DRBD.
 func (c *converter) volumeGroup(s *service, r *resource) {
 	if !r.usage.whole {
-		c.tellAll(r.element, convert.Otherwise, "the import assumes that the volume group is on DRBD. Its mounted file systems and LUNs are copied, and other logical volumes are not replicated")
+		c.tellAll(r.element, convert.Otherwise, "the import assumes that the volume group is on DRBD. Its mounted file systems and LUNs are copied")
+		c.reportOthers(r, "logical volumes of "+oneLine(r.params.value("volgrpname", "vgname")), "lvs")
 		return
 	}
 	v := c.images(s, r, r.replica)

@@ -70,7 +70,7 @@ func TestADeviceThatDoesNotNameDRBD(t *testing.T) {
 		{name: "a mapped device", resources: onVolume(data("device=/dev/mapper/plain")), constraints: onDRBD, want: list(unknown)},
 		{name: "a disk", resources: onVolume(data("device=/dev/sdb")), constraints: onDRBD, want: list(unknown)},
 		{name: "the class heartbeat", resources: wrap("group", "g", legacy("drbddisk", "1=r0"), legacy("LVM", "1=v"), legacy("Filesystem", "1=/dev/v/l", "2=/srv/x", "3=ext3"), legacy("IPaddr", "1=192.0.2.5")),
-			want: list(`path = "/srv/x"`, `vip "192.0.2.5/24"`), not: list(comment, "not-carried")},
+			want: list(`path = "/srv/x"`, `vip "192.0.2.5/24"`), not: list(comment, "not-carried primitive")},
 	})
 }
 
