@@ -270,8 +270,8 @@ func (v *View) refuseTarget(s *Service, to string) *Refusal {
 	case !reported:
 		r.Why, r.Do = to+" has not yet reported that it is ready to take over", "try again in a moment; if the problem persists, run hanode status on "+to
 	case s.unhealthy(m.No) && s.Spec.Readers != nil:
-		r.Why = to + " is not ready for readers, which need a current replica of " + s.Spec.Readers.Database
-		r.Do = "see hanode status " + s.Spec.Readers.Database + ", and hanode alarm list for the cause on " + to
+		r.Why = to + " is not ready, because it has no current replica of " + s.Spec.Readers.Database + " or another prerequisite is missing"
+		r.Do = "run hanode alarm list to see the cause on " + to + ", and hanode status " + s.Spec.Readers.Database
 	case s.unhealthy(m.No):
 		r.Why = to + " is not ready, because a prerequisite is missing there or the service failed there recently"
 		r.Do = "run hanode alarm list to see the cause on " + to + ", then fix it or run hanode service clear " + s.Name

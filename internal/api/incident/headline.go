@@ -476,7 +476,7 @@ var reasonTitles = map[string]string{
 	api.ReasonQuorumAtRisk:        "A failover of %s may fail.",
 	api.ReasonCheckFailed:         "A check of %s is failing.",
 	api.ReasonCheckNotRun:         "No check of %s can run.",
-	api.ReasonReadersOutdated:     "No node has a current database for %s.",
+	api.ReasonReadersOutdated:     "The active node of %s has no current database.",
 	api.ReasonStartFailed:         "A start failed on the standby of %s.",
 	api.ReasonCheckPaused:         "A check of the standby of %s is paused.",
 	api.ReasonStartOrder:          "A failover of %s would wait for another service of the group.",

@@ -259,6 +259,8 @@ func TestEveryStateHasACommandThatLeadsOut(t *testing.T) {
 	known["reason check-not-run"] = true  // see TestACheckThatCannotRunIsNoEvidence
 	known["reason verify-pending"] = true // see TestAManualVerificationRepeatsAnUnfinishedCheck
 	known["reason verify-failed"] = true  // see TestVerifyFindsFaultsAndRefusesAMove
+
+	known["reason readers-outdated"] = true // see TestReplicationKeepsReadersOnACurrentStandby
 	for _, w := range rows {
 		// These reasons need two sites: see TestThePageAboutTwoSites and site_status_test.go.
 		twoSites := strings.HasPrefix(w.state, "reason site-") || strings.HasPrefix(w.state, "reason remote-")
