@@ -37,3 +37,11 @@ func TestAnUpgradeMovesADatabaseOnceAndPlansEveryMove(t *testing.T) {
 		t.Errorf("the plan has %d forecasts, and the steps %q", len(p.Forecasts), got)
 	}
 }
+
+func TestAnUpgradePlanDoesNotGuessTheNextStandbyAmongThreeNodes(t *testing.T) {
+	st := &api.Status{Services: []api.Service{{Name: "web", Nodes: []string{"a", "b", "c"}, Active: "c", Standby: "a"}}}
+	r := rollout{b: apitest.New(), version: "2", steps: []*upgrading{{name: "c"}, {name: "a"}, {name: "b"}}}
+	if steps := r.planned(t.Context(), st).Steps; len(steps) != 5 || steps[0].Text != "move web to a" || !strings.HasPrefix(steps[2].Text, "move web to another node") {
+		t.Errorf("the steps are %+v", steps)
+	}
+}

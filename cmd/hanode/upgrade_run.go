@@ -295,9 +295,15 @@ func (r *rollout) planned(ctx context.Context, st *api.Status) *api.Plan {
 					p.Risk = risk
 				}
 			}
-			p.Steps = append(p.Steps, api.Step{Text: "move " + s.Name + " to " + s.Standby, Who: api.List[string]{m.name, s.Standby}})
+			step := api.Step{Text: "move " + s.Name + " to " + s.Standby, Who: api.List[string]{m.name, s.Standby}}
+			if s.Standby == "" {
+				step = api.Step{Text: "move " + s.Name + " to another node, from which it may have to move again", Who: api.List[string]{m.name}}
+			}
+			p.Steps = append(p.Steps, step)
 			p.AddForecast(forecasts[home](s.Name))
-			s.Active, s.Standby = s.Standby, s.Active
+			if s.Active, s.Standby = s.Standby, s.Active; len(s.Nodes) > 2 { // the cluster chooses its next standby
+				s.Standby = ""
+			}
 		}
 		p.Steps = append(p.Steps, api.Step{Text: "install, restart and wait until all services are protected", Who: api.List[string]{m.name}})
 	}
