@@ -27,7 +27,7 @@ func TestImportPacemaker(t *testing.T) {
 
 	w.want(0, `mode = "async"`, "hanode volume adopt website/html --from /var/www/html", "import", "pacemaker", f[1], f[0], f[2])
 	w.want(0, `nodes = ["b", "web1", "spare"]`, "assumes the mode sync", "import", "pacemaker", "--nodes", "b=web2.example.org", f[0])
-	w.want(1, `service "website"`, "the file was not read", "import", "pacemaker", f[0], f[3])
+	w.want(1, `service "website"`, "no matching file was read", "import", "pacemaker", f[0], f[3])
 	w.want(1, "fencing is disabled", "", "import", "pacemaker", "--diagnose", f[0])
 	w.want(2, "", "line 1: this section is not closed", "import", "pacemaker", f[0], f[4])
 	w.want(2, "", "is not a CIB", "import", "pacemaker", f[5])

@@ -25,6 +25,7 @@ type Config struct {
 	Sections map[string]int   // the line of each top-level section or setting
 	Timers   map[string]Timer // token, token_coefficient and consensus, if they are set
 	Nodes    int              // in the nodelist
+	Names    []string         // of the nodes that have one
 }
 
 // Timer is a timeout in the section totem.
@@ -64,6 +65,8 @@ func Read(file, text string) (Config, error) {
 		case len(open) == 1 && open[0] == "compatibility" && !strings.ContainsAny(line, "{}"): // Corosync 1 and 2 skip a word without a value
 		case !isSetting || strings.Contains(line, "{") || len(open) == 0:
 			return Config{}, fmt.Errorf(`line %d: expected "NAME {", or inside a section "KEY: VALUE" or "}", alone on its line`, number)
+		case len(open) == 2 && open[0] == "nodelist" && open[1] == "node" && key == "name":
+			c.Names = append(c.Names, strings.TrimSpace(value))
 		case len(open) == 1 && open[0] == "totem" && (key == "token" || key == "token_coefficient" || key == "consensus"):
 			ms, err := strconv.ParseUint(strings.TrimSpace(value), 10, 32)
 			if err != nil {

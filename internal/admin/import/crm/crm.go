@@ -15,7 +15,7 @@ import (
 )
 
 var (
-	keywords = strings.Fields(`node primitive monitor group clone ms master bundle rsc_template location colocation collocation order rsc_ticket property
+	keywords = strings.Fields(`node primitive monitor group modgroup clone ms master bundle rsc_template location colocation collocation order rsc_ticket property
 		rsc_defaults op_defaults fencing_topology fencing-topology role user acl_target acl_group tag alert xml`)
 	plainID      = lazyregexp.New(`^[\pL\pN_.:-]+$`)
 	plainAgent   = lazyregexp.New(`^[A-Za-z0-9_.:/@+-]+$`)
@@ -63,7 +63,7 @@ type Config struct {
 
 // Parse checks a decoded file.
 func Parse(text []byte) (*Config, error) {
-	c := &Config{text, statements(text)}
+	c := &Config{text, applyModgroups(statements(text))}
 	for _, s := range c.all {
 		if err := s.check(); err != nil {
 			return nil, err
@@ -165,7 +165,7 @@ func numberLines(root *cib.Element, all []statement) error {
 		if id := s.id(); id != s.words[0] && s.words[0] != "node" && s.words[0] != "monitor" && !found[strings.Trim(id, `:"'`)] {
 			return fmt.Errorf("line %d: crmsh has dropped this statement. Check the resources that it refers to", s.line)
 		}
-		for i := 2; s.words[0] == "group" && i < len(s.words) && plainID.MatchString(s.words[i]) && s.words[i] != "meta" && s.words[i] != "params"; i++ {
+		for i := 2; s.words[0] == "group" && i < len(s.words) && s.isMember(i); i++ {
 			if !found[s.words[i]] {
 				return fmt.Errorf("line %d: member %d of the group is not defined", s.line, i-1)
 			}

@@ -131,3 +131,22 @@ func TestAFinalPromptIsIgnored(t *testing.T) {
 		}
 	}
 }
+
+func TestModgroupChangesTheMembersOfItsGroup(t *testing.T) {
+	const group = "primitive x Dummy\ngroup g a b meta priority=1\n"
+	for commands, members := range map[string]string{
+		"modgroup g add c\ncrm(live)configure# modgroup g add d": "a b c d",
+		"modgroup g add c after a":                               "a c b",
+		"modgroup g add c before a":                              "c a b",
+		"modgroup g remove a":                                    "b",
+	} {
+		if got, want := parse(t, group+commands).String(), strings.Replace(group, "a b", members, 1); got != want {
+			t.Errorf("%s: got\n%s", commands, got)
+		}
+	}
+	for _, command := range []string{"", "g", "h add c", "g add a", "g remove c", "g add c after d", "g add c next a", "g remove a after b", "g add c=1"} {
+		if _, err := Parse([]byte(group + "modgroup " + command)); err == nil || !strings.HasPrefix(err.Error(), "line 3 changes a group") {
+			t.Errorf("modgroup %s: got %v", command, err)
+		}
+	}
+}

@@ -139,7 +139,7 @@ var drbdOptions = byName(map[string]fate{
 	"skip":                                 notNeeded("DRBD ignores this section"),
 	"fence-peer unfence-peer outdate-peer": notNeeded("hanode records which replicas are in sync, and promotes only those"),
 	"proxy stacked-on-top-of":              missing("for a second site, write a remote block"),
-	"include template-file":                missing("the file was not read. Add it to the command line"),
+	"include template-file":                missing("no matching file was read. If the cluster has any, add them to the command line"),
 	`after-resync-target before-resync-target before-resync-source pri-on-incon-degr pri-lost-after-sb pri-lost local-io-error split-brain initial-split-brain
 	 out-of-sync quorum-lost disconnected`: missing("hanode does not run DRBD handlers. It raises alarms, which an alert block can deliver"),
 })

@@ -98,7 +98,7 @@ func Import(in Input) (*Result, error) {
 		}
 		return true
 	})
-	if err := c.readNodes(in.Names, in.DRBD); err != nil {
+	if err := c.readNodes(in.Names, in.Corosync, in.DRBD); err != nil {
 		return nil, err
 	}
 	c.properties = c.options("cluster_property_set", c.config.Child("crm_config"))
@@ -193,11 +193,14 @@ func (c *converter) drbdHosts(all []*drbd.Statement) (hosts []string, err error)
 	return hosts, err
 }
 
-func (c *converter) readNodes(given map[string]string, files []*drbd.Statement) (err error) {
+func (c *converter) readNodes(given map[string]string, conf corosync.Config, files []*drbd.Statement) (err error) {
 	listed := c.config.Child("nodes").All("node")
 	isRemote := func(e *element) bool { return oneOf(e.Get("type"), "remote ping") }
 	if !slices.ContainsFunc(listed, func(e *element) bool { return !isRemote(e) }) { // the commands that set up a cluster do not name its nodes
 		hosts := keys(given)
+		if len(hosts) == 0 && len(conf.Names) == conf.Nodes {
+			hosts = conf.Names
+		}
 		if len(hosts) == 0 {
 			if hosts, err = c.drbdHosts(files); err != nil {
 				return err

@@ -222,7 +222,7 @@ func (c *converter) nfs(s *service, r *resource) {
 	if slices.ContainsFunc(s.members, func(p *resource) bool { return p.kind == kindProcess || p.kind == kindGuest }) || len(s.addresses()) == 0 {
 		c.tell(r.element, convert.Otherwise, "NFSv4.1 clients keep their locks in a failover only if you set hostname in service "+convert.Quote(s.name))
 	} else {
-		fmt.Fprintf(&s.keys, "hostname = %q\n", s.name)
+		fmt.Fprintf(&s.keys, "hostname = %q # the same on every node, so that NFSv4.1 clients keep their locks\n", s.name)
 		commands = append(commands, fmt.Sprintf("echo '%s %s' >> /etc/hosts", s.addresses()[0], s.name))
 	}
 	fmt.Fprintf(&s.keys, "same_files = [%q]\n", config)

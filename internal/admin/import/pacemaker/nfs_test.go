@@ -79,3 +79,9 @@ func TestALUNNeedsItsFileSystem(t *testing.T) {
 	requireMeanings(t, []meaning{{name: "a read-only mount", resources: onVolume(data("options=ro"), ocf("t", "heartbeat:iSCSITarget", "iqn=iqn.t"), lun), constraints: onDRBD,
 		want: list("not-carried primitive l: its file system fs was not converted"), not: list("l.img")}})
 }
+
+func TestTheStepsStopAClonedRootExport(t *testing.T) {
+	root := wrap("clone", "k", ocf("root", "heartbeat:exportfs", "directory=/srv/data", "clientspec=*", "fsid=0"))
+	requireMeanings(t, []meaning{{name: "it is replaced", resources: root + onVolume(data(), script("nfsd", "nfs")), constraints: onDRBD,
+		want: list("pcs resource disable --wait k\n"), not: list(comment)}})
+}

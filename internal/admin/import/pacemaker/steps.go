@@ -61,7 +61,7 @@ func (c *converter) migrationSteps() {
 		return
 	}
 	for _, r := range c.primitives {
-		if r.everywhere() && (r.instead == ganeshaSuffices || r.instead == tgtdSuffices) {
+		if r.everywhere() && (r.instead == ganeshaSuffices || r.instead == ganeshaHasARoot || r.instead == tgtdSuffices) {
 			for _, user := range c.primitives { // they need the server even without a constraint
 				if oneOf(user.agent, map[fate]string{ganeshaSuffices: "exportfs", tgtdSuffices: "iSCSITarget"}[r.instead]) && user.service != nil && c.spend(1) {
 					stranded[r] = append(stranded[r], user.service)

@@ -24,6 +24,9 @@ func (c *converter) timing(conf corosync.Config) string {
 	if conf.File == "" {
 		at, who, hint = c.at(cmp.Or(c.config.Child("nodes"), c.config)), "By default, Corosync", ". If your cluster has other timeouts, add corosync.conf to the command line"
 	}
+	if _, set := conf.Timers["token"]; conf.File != "" && !set {
+		hint = ". The file does not set token, so this is the default of Corosync 3.1"
+	}
 	if conf.Sections["compatibility"] != 0 {
 		hint = ". The file was written for Corosync 1, but timeouts that it does not set have the longer defaults of Corosync 3.1"
 	}

@@ -1,6 +1,7 @@
 package pacemaker
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
@@ -40,5 +41,22 @@ func TestAPingCheckWaitsAsLongAsItsResource(t *testing.T) {
 	for list, want := range map[string]string{"": "43s", "dampen=2min": "158s", "dampen=0 attempts=5 timeout=2": "22s"} {
 		ping := strings.Replace(ocf("p", "pacemaker:ping", append(strings.Fields(list), "host_list=192.0.2.1")...), "</primitive>", monitor, 1)
 		requireOutput(t, parse(t, document("", unit("x")+wrap("clone", "k", ping), rule, ""), ""), `ping = "192.0.2.1" for = "`+want+`"`)
+	}
+}
+
+func TestCorosyncNamesTheNodesIfTheConfigurationDoesNot(t *testing.T) {
+	input := func(second string) Input {
+		in := parse(t, "<configuration><resources>"+unit("x")+"</resources></configuration>", "")
+		conf, err := corosync.Read("corosync.conf", "totem {\n}\nnodelist {\nnode {\nname: db2\n}\nnode {\n"+second+"\n}\n}\n")
+		if err != nil {
+			t.Fatal(err)
+		}
+		in.Corosync = conf
+		return in
+	}
+	requireOutput(t, input("name: db1.example.org"), `nodes = ["db2", "db1"]`)
+	requireOutput(t, input("name: db1"), "default of Corosync 3.1")
+	if _, err := Import(input("ring0_addr: 192.0.2.1")); !errors.Is(err, ErrNoNodes) {
+		t.Errorf("with one name for two nodes: %v", err)
 	}
 }
