@@ -17,7 +17,7 @@ const mergeSlack = 3 * time.Second
 func sameIncident(a, b *api.Incident, slack time.Duration) bool {
 	before := func(x, y *api.Incident) bool { return !x.Active() && x.Ended.Add(slack).Before(y.Began.Time) }
 	isolated := func(x, y *api.Incident) bool { // a quorum that is lost later has another cause
-		return x.Cause == api.CauseQuorum && y.Cause == api.CauseNode && x.Began.Sub(y.Began.Time) <= mergeSlack
+		return x.Cause == api.CauseQuorum && y.Cause == api.CauseNode && x.Began.Sub(y.Began.Time) <= mergeSlack && !wouldHideLoss(x, y)
 	}
 	switch {
 	case before(a, b) || before(b, a):
@@ -28,6 +28,13 @@ func sameIncident(a, b *api.Incident, slack time.Duration) bool {
 		return true
 	}
 	return a.Object == b.Object && (a.Cause == b.Cause || isolated(a, b) || isolated(b, a))
+}
+
+// wouldHideLoss reports whether only the isolated node has recorded what a move has lost, as when it is forced after the active node has
+// died. The other record would replace it. An automatic failover is different, because the nodes with the quorum record that separately.
+func wouldHideLoss(isolated, other *api.Incident) bool {
+	return isolated.Lost != "" && other.Affected == 0 &&
+		!slices.ContainsFunc(isolated.Alarms, func(a api.IncidentAlarm) bool { return a.Code == alarm.FailedOver.Code })
 }
 
 // sameOutage reports whether a record of failed services only repeats outages that another record has. A node that starts

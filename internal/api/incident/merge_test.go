@@ -1,6 +1,7 @@
 package incident
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -35,4 +36,15 @@ func TestRecordsWithOneIDAreMergedWithEachOther(t *testing.T) {
 			equal(t, "incidents", strings.Join(got, ", "), "second by c, first by a c")
 		}
 	}
+}
+
+func TestTheReturnOfTheOldNodeDoesNotHideTheLossOfAForcedFailover(t *testing.T) {
+	const lost = "Data lost: writes that only a has."
+	seen := api.Incident{ID: "seen", Cause: api.CauseNode, Object: "b", RecordedBy: []string{"a"}, Began: api.At(start)}
+	own := api.Incident{ID: "own", Cause: api.CauseQuorum, Object: "b", RecordedBy: []string{"b"}, Began: api.At(start), Affected: 2, Lost: lost}
+	if merged := Merge([]api.Incident{seen}, []api.Incident{own}); !slices.ContainsFunc(merged, func(in api.Incident) bool { return in.ID == "own" && in.Lost == lost }) {
+		t.Errorf("the loss is missing from %+v", merged)
+	}
+	seen.Affected, seen.Lost = 2, lost
+	equal(t, "incidents if both nodes saw the failover", len(Merge([]api.Incident{seen}, []api.Incident{own})), 1)
 }
