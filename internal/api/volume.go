@@ -1,6 +1,10 @@
 package api
 
-import "context"
+import (
+	"context"
+
+	"github.com/hanode/hanode/failover/claim"
+)
 
 // Actions of a VolumeRequest.
 const (
@@ -88,7 +92,12 @@ type AsideSet struct {
 	// LostOperations counts operations after the fork that the journal no longer had. They are not
 	// part of Operations. It is null if the node runs a version that does not report them.
 	LostOperations *uint64 `json:"lost_operations"`
+
+	Label string `json:"label,omitempty"` // as in SetAside; older versions omit it
 }
+
+// Claim returns what is proven about the writes in the set.
+func (s AsideSet) Claim() claim.Label { return claim.ReportedLabel(s.Label) }
 
 // AsideFile is one file of a set.
 type AsideFile struct {

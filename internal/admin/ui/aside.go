@@ -31,7 +31,7 @@ func asideSets(w io.Writer, a *api.VolumeAnswer, o Options) {
 			rows = append(rows, []cell{c(clean(s.Node)), c(clean(s.Set)), c(o.clock(s.Made.Time, toSecond)), c(fmt.Sprint(s.Operations)), c(lost), c(fmt.Sprint(s.CountFiles())), c(kept)})
 		}
 		table(w, o, cols, rows)
-		lostOperations(w, a.Sets, o)
+		setNotes(w, a.Sets, o)
 		return
 	}
 	for _, s := range a.Sets {
@@ -47,12 +47,17 @@ func asideSets(w io.Writer, a *api.VolumeAnswer, o Options) {
 		}
 		table(w, o, cols, rows)
 	}
-	lostOperations(w, a.Sets, o)
+	setNotes(w, a.Sets, o)
 }
 
-// lostOperations warns of each set that does not reach back to the fork.
-func lostOperations(w io.Writer, sets []api.AsideSet, o Options) {
+// setNotes gives the label of each set, and warns if it does not reach back to the fork.
+func setNotes(w io.Writer, sets []api.AsideSet, o Options) {
 	for _, s := range sets {
+		if s.Claim().MayBeSynced() {
+			wrap(w, o, "warning: ", "Some writes in set "+clean(s.Set)+" were possibly ACKNOWLEDGED, so inspect it before you discard it.")
+		} else {
+			wrap(w, o, "", "The writes in set "+clean(s.Set)+" were "+s.Claim().String()+".")
+		}
 		if n := s.LostOperations; n != nil && *n > 0 {
 			wrap(w, o, "warning: ", fmt.Sprintf("Set %s is missing %s that the journal no longer contained. Files changed only by those operations were not saved.",
 				clean(s.Set), count(int64(*n), "earlier operation")))

@@ -16,17 +16,29 @@ func TestWhatWasSetAsideIsDrawnForPeople(t *testing.T) {
 		api.VolumeDivergent: `
 NODE  SET    CREATED   OPERATIONS  LOST     FILES  SAVED
 a     7-1-x  03:07:21  3           unknown  2      4 KiB, 1 file omitted
+warning: Some writes in set 7-1-x were possibly ACKNOWLEDGED, so inspect it
+         before you discard it.
 `, api.VolumeDiff: `
 7-1-x on a  03:07:21  3 operations
 FILE           KIND      MODE  SIZE   CURRENT VERSION
 data:d/ledger  file      0640  4 KiB  content differs: 4096 bytes then, 12 now
 2b             not here  0000  0 B    gone, as it was
+warning: Some writes in set 7-1-x were possibly ACKNOWLEDGED, so inspect it
+         before you discard it.
 `} {
 		var b strings.Builder
 		Volume(&b, &api.VolumeAnswer{Action: action, Service: "db", Sets: []api.AsideSet{set}}, opts())
 		if got := "\n" + b.String(); got != want {
 			t.Errorf("%s:%s\nwant:%s", action, got, want)
 		}
+	}
+}
+
+func TestAHarmlessSetHasNoWarning(t *testing.T) {
+	var b strings.Builder
+	Volume(&b, &api.VolumeAnswer{Action: api.VolumeDivergent, Sets: []api.AsideSet{{Set: "7-1-x", Label: "never acknowledged"}}}, opts())
+	if got := b.String(); !strings.Contains(got, "7-1-x were never acknowledged.") || strings.Contains(got, "warning") {
+		t.Error(got)
 	}
 }
 

@@ -15,13 +15,17 @@ import (
 	"github.com/hanode/hanode/replication/server"
 )
 
+// DivergentLabel returns the label of a set that is proven to contain no writes of a class.
+func DivergentLabel(excludes replication.Guarantee) claim.Label {
+	return claim.DivergentSet{SuccessorHadAcknowledged: claim.Current(excludes == replication.AllAcknowledged),
+		SuccessorHadSynced: claim.Current(excludes == replication.AllSynced)}.Label()
+}
+
 // setAside words what was set aside from this node's copy.
 func setAside(d *Data, sets []server.Aside) (out api.List[api.SetAside]) {
 	for _, x := range sets {
-		proof := claim.DivergentSet{SuccessorHadAcknowledged: claim.Current(x.Excludes == replication.AllAcknowledged),
-			SuccessorHadSynced: claim.Current(x.Excludes == replication.AllSynced)}
 		out = append(out, api.SetAside{Member: d.Self, Set: x.Set, Epoch: uint64(x.To.Epoch), Operations: x.Operations, Bytes: x.Bytes,
-			Do: "hanode volume divergent list " + d.Spec.Name + "/" + d.Spec.Volumes[0].Name}.Labeled(proof.Label()))
+			Do: "hanode volume divergent list " + d.Spec.Name + "/" + d.Spec.Volumes[0].Name}.Labeled(DivergentLabel(x.Excludes)))
 	}
 	return out
 }

@@ -186,7 +186,7 @@ func (b *Handlers) divergentHere(ctx context.Context, r *api.VolumeRequest, d *s
 			out.Next = nextForVolumes(&d.Spec, others, r.Set)
 		}
 		if r.Plan {
-			out.Text = append(out.Text, what+" will be permanently deleted"+rest)
+			out.Text = append(out.Text, what+" will be permanently deleted"+rest, "its operations are labeled: "+setOf(have, d.Self).Label)
 			return nil
 		}
 		if err := b.ordered(ctx, r, what+" is permanently deleted", out, func() error { return ask(r.Action, new(any)) }); err != nil {
@@ -203,7 +203,7 @@ func (b *Handlers) divergentHere(ctx context.Context, r *api.VolumeRequest, d *s
 func setOf(s *resync.Summary, node string) api.AsideSet {
 	lost := s.Lost
 	return api.AsideSet{Set: s.Name, Node: node, Made: api.At(s.Made), Why: s.Why, From: status.PositionOf(s.From), To: status.PositionOf(s.To), Operations: int64(s.Operations), RecordsBytes: s.Records, KeptBytes: s.Kept,
-		Omitted: s.Omitted, Volumes: s.Volumes, FileCount: s.FileCount, NextCursor: s.First, LostOperations: &lost}
+		Omitted: s.Omitted, Volumes: s.Volumes, FileCount: s.FileCount, NextCursor: s.First, LostOperations: &lost, Label: status.DivergentLabel(s.Excludes).String()}
 }
 
 func fileOf(f *resync.AsideFile) api.AsideFile {

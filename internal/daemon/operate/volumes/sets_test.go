@@ -115,6 +115,7 @@ func TestRestoreAndDiscardOfASet(t *testing.T) {
 	try("image was omitted", r, `failed~does not contain the image`, storeSet("data.back", resync.Set{Omitted: 1}))
 	try = action(t, api.VolumeDiscard, db(files), setOnA)
 	try("discard", r, `call~server divergent-discard > call=refresh | Text~3 operations and 1 file, was permanently | log`)
-	try("plan of a discard", preview, `Text~will be permanently | !call`)
+	try("plan of a discard", preview, `Text~will be permanently | Text~some possibly acknowledged | !call`)
+	try("plan for unacknowledged writes", preview, `Text~never acknowledged`, storeSet("data.back", resync.Set{Excludes: replication.AllAcknowledged}))
 	try("discard fails", r, `failed~injected | log`, Fail("server"))
 }
