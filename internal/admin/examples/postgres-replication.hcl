@@ -7,7 +7,6 @@
 #     (umask 077; echo 'secret' > /etc/postgresql/replication.password)
 # [other nodes] Remove the local data, which will be cloned from the first node:
 #     rm -r /var/lib/postgresql/15/main
-
 service "db" {
   nodes = ["a", "b"]
   vip "10.0.0.61/24" {}
@@ -25,6 +24,7 @@ service "db" {
   }
   check "sql" {
     postgres = "host=/run/postgresql user=postgres"
+    every    = "5s" # each run starts a server process
     timeout  = "5s"
   }
 }

@@ -22,9 +22,15 @@ type pgSystem struct {
 	revive     func(node string)
 }
 
+// checkedAsInExample gives the check of a spec the interval of hanode spec example postgres-replication.
+func checkedAsInExample(spec string) string {
+	return strings.Replace(spec, `check "sql" {`, `check "sql" {
+    every = "5s"`, 1)
+}
+
 func (b *dbBed) withReplication() pgSystem {
 	return pgSystem{
-		start:      func() { b.applySpec(b.serviceSpec("normal", "", "")) },
+		start:      func() { b.applySpec(checkedAsInExample(b.serviceSpec("normal", "", ""))) },
 		settled:    b.awaitInSync,
 		switchover: func(_, to string) { b.hanodeOK("switchover", "db", "--to", to, "--yes") },
 		revive:     b.powerOn,
