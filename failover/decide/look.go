@@ -108,6 +108,17 @@ func (c *Core) Leader() cluster.MemberNo { return c.leader }
 // Age is how long ago anybody heard a member; plan.Never: nobody has.
 func (c *Core) Age(n cluster.MemberNo) time.Duration { return c.age(n) }
 
+// Silent returns the members whose heartbeat to this member is overdue.
+func (c *Core) Silent() (set cluster.MemberSet) {
+	overdue := c.renewEvery() * 3 / 2
+	for i := range c.st.Members {
+		if n := c.st.Members[i].No; c.own(n) > overdue {
+			set = set.With(n)
+		}
+	}
+	return set
+}
+
 // RunOf is the incarnation in a member's latest heartbeat, or 0. It changes when that member's daemon is restarted.
 func (c *Core) RunOf(n cluster.MemberNo) cluster.Incarnation { return c.peers[n].inc }
 

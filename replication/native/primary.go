@@ -243,6 +243,15 @@ func (p *Primary) Drained() bool {
 	})
 }
 
+// Steady reports whether every other node is in sync and keeps up, and commits wait for all of them. No bound on loss then depends on
+// the time of the next sample.
+func (p *Primary) Steady() bool {
+	return p.observed && !p.spec.Async() && p.facts.Alone == 0 && !slices.ContainsFunc(p.facts.Peers, func(peer cluster.Peer) bool {
+		b := &p.standbys[peer.Member]
+		return peer.Member != p.self.Member && (!p.facts.InSync.Has(peer.Member) || !b.Streaming || b.unproven != "" || p.lag(b) > 0)
+	})
+}
+
 // Progress is a standby as the status shows it.
 type Progress struct {
 	Standby

@@ -48,6 +48,28 @@ func TestAnAsynchronousPrimaryWaitsWhenItCannotDropALaggingStandby(t *testing.T)
 	}
 }
 
+func TestAPrimaryIsSteadyOnlyWhileItsStandbyKeepsUp(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*pair)
+		want   bool
+	}{
+		"level":                  {func(*pair) {}, true},
+		"a write is in flight":   {func(p *pair) { p.run(100*time.Millisecond, false) }, true},
+		"behind in two samples":  {func(p *pair) { p.run(200*time.Millisecond, false) }, false},
+		"disconnected":           {func(p *pair) { p.Observe(p.clock, Sample{Primary: true, Position: p.written}) }, false},
+		"the primary is silent":  {func(p *pair) { p.Unobserved(p.clock) }, false},
+		"the standby must leave": {func(p *pair) { p.distrust(p.Counted(), "why") }, false},
+		"the standby has left":   {func(p *pair) { p.facts.InSync = cluster.SetOf(1) }, false},
+		"commits do not wait":    {func(p *pair) { p.spec.Mode = cluster.ReplicationAsync }, false},
+		"there is no quorum":     {func(p *pair) { p.facts.Alone = 1 }, false},
+	} {
+		p := newPair(cluster.ReplicationSync)
+		if c.change(p); p.Steady() != c.want {
+			t.Errorf("%s: Steady = %v", name, !c.want)
+		}
+	}
+}
+
 func TestADrainWaitsForTheBarrier(t *testing.T) {
 	p := newPair(cluster.ReplicationAsync)
 	p.Drain(true)

@@ -36,6 +36,11 @@ func (f Freshness) After(now cluster.Instant, s Sample, inSync bool) Freshness {
 	return Freshness{Answers: true, at: now, primary: s.Primary, inSync: inSync, pending: pending}
 }
 
+// KeepsUp reports whether the database has replayed everything that it had received before the last sample.
+func (f Freshness) KeepsUp() bool {
+	return f.Answers && (len(f.pending) == 0 || f.pending[0].at == f.at)
+}
+
 // whyOutdated completes the sentence "the replica ...", or returns "" if readers may use it.
 func (f Freshness) whyOutdated(now cluster.Instant, maxLag time.Duration) string {
 	switch {

@@ -127,6 +127,7 @@ type Member struct {
 	parted      map[cluster.MemberNo]cluster.Instant // until when others that were removed are talked to; only on the loop
 	leading     atomic.Bool                          // what the core was told last; written only on the loop
 	beat        raft.Beat
+	silent      atomic.Uint64                  // see Silent
 	timing      atomic.Pointer[cluster.Timing] // in force; nil: the log has not told it yet
 	logTime     atomic.Int64
 	lastApplied atomic.Uint64
@@ -361,15 +362,6 @@ func (m *Member) Run(ctx context.Context) error {
 	m.finishSaving(m.saveTimeout(err))
 	return err
 }
-
-// beaten runs on the loop when this member has sent its beats: what else is due at that pace is done with them, so that the process wakes up once for all.
-func (m *Member) beaten() {
-	m.mesh.Pulse()
-	m.beat.Pulse()
-}
-
-// NextBeat is closed when this member sends its beats again.
-func (m *Member) NextBeat() <-chan struct{} { return m.beat.Next() }
 
 // On runs f on the loop with the core, for those who read the state or hand in events.
 func (m *Member) On(f func(*decide.Core)) error { return m.loop.call(func() { f(m.core) }) }

@@ -74,7 +74,7 @@ func (n *Node) newDatabase(run *service.Runner) (*database, error) {
 	}
 	db := &database{tools: tools, Replicator: replicator.New(replicator.Config{No: run.No, Node: n.dir.Identity.Name, Driver: driver, Runner: run, Log: n.log,
 		ReceiptFile: filepath.Join(n.dir.Path, "databases", run.Name+".json"), Step: n.m.Step, ReportSeq: data.NextReport, Hosts: n.hostsOf,
-		IsServed: func() bool { return n.isServed(run.No) }, Raise: n.raise, Clear: n.clear,
+		Silent: n.m.Silent, IsServed: func() bool { return n.isServed(run.No) }, Raise: n.raise, Clear: n.clear,
 		CheckReleased: func() error {
 			if p := disks.Unreleased(n.dir.Path, run.Spec(), n.dir.Identity.Name); len(p) > 0 {
 				return fmt.Errorf("%s; %s", p[0].What, p[0].Remedy)

@@ -77,6 +77,7 @@ type Config struct {
 	Step      func(decide.Event)
 	ReportSeq func() uint64                   // see decide.OwnReplica
 	Hosts     func(cluster.MemberNo) []string // the IP addresses of a node
+	Silent    func() cluster.MemberSet        // the members whose heartbeat is overdue; must not block
 	IsServed  func() bool                     // the active node reports that the service is ready
 	Raise     func(k *alarm.Kind, object string, words ...any)
 	Clear     func(k *alarm.Kind, object string)
@@ -84,12 +85,6 @@ type Config struct {
 	CheckReleased func() error                              // fails while the data directory is in a former volume
 	ForceCommand  func(holder cluster.MemberNo) api.Command // promotes this node; holder is 0 if no other node is active
 }
-
-const (
-	primaryPoll = 100 * time.Millisecond
-	standbyPoll = 250 * time.Millisecond
-	hurriedPoll = 5 * time.Millisecond // while a promotion or a drain is waiting
-)
 
 // Replicator manages one database.
 type Replicator struct {
@@ -179,16 +174,15 @@ func (r *Replicator) Run(ctx context.Context) {
 	})
 	background.Go(func() { r.watchDisk(ctx) })
 	defer r.Driver.Close()
-	for next := time.NewTimer(0); ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-next.C:
-		case <-r.wake:
-		}
+	for ctx.Err() == nil {
 		r.work <- struct{}{}
-		next.Reset(r.step(ctx))
+		wait, steady := r.step(ctx), r.steadyState()
 		<-r.work
+		if steady != nil {
+			r.awaitChange(ctx, steady)
+		} else {
+			r.awaitTimer(ctx, time.After(wait))
+		}
 	}
 }
 

@@ -21,6 +21,8 @@ const (
 	unresponsive = 3 * time.Second  // a standby that has not answered for this long is not waited for
 	stuckAfter   = 10 * time.Second // longer than the confirmation of a gap, after which the standby is cloned
 	alarmAfter   = 5 * time.Second  // shorter problems are part of every start and failover
+
+	listEmptyEvery = 30 * time.Second // only a repair saves divergent data, and it has the data listed at once
 )
 
 // reported is what report remembers between two steps.
@@ -48,7 +50,7 @@ func (r *Replicator) report(f *decide.Facts) {
 		e.Seq, e.Before = r.ReportSeq(), &f.Facts
 		r.Step(e)
 	}
-	if time.Since(r.listedAt) >= time.Second {
+	if age := time.Since(r.listedAt); age >= listEmptyEvery || age >= time.Second && len(r.divergent) > 0 {
 		if sets, err := r.Driver.Divergent(); err == nil {
 			r.divergent = sets
 		}

@@ -33,13 +33,14 @@ type rig struct {
 	facts  cluster.Facts
 	noLog  bool // no command is committed
 	frozen bool // the standby receives nothing
+	silent cluster.MemberSet
 }
 
 type node struct {
 	*Replicator
 	rig  *rig
 	no   cluster.MemberNo
-	spec *cluster.ServiceSpec
+	spec *cluster.ServiceSpec // of the replicator
 
 	tenure            cluster.Epoch
 	state             string // of the server; "": it is stopped
@@ -53,11 +54,17 @@ type node struct {
 	ownState          cluster.ReplicaState
 	alarms            map[string]bool
 	promotions        int
+	samples           int  // calls of Observe
 	promotedUnguarded bool // without waiting, although a standby was in sync
 }
 
 // withRig runs a test once node 1 serves, and node 2 has been cloned and is in sync.
 func withRig(t *testing.T, mode string, test func(*rig)) {
+	withChangedRig(t, mode, func(*cluster.ServiceSpec) {}, test)
+}
+
+// withChangedRig changes the spec of the replicators, but not that of their drivers.
+func withChangedRig(t *testing.T, mode string, change func(*cluster.ServiceSpec), test func(*rig)) {
 	me, err := user.Current()
 	if err != nil {
 		t.Fatal(err)
@@ -69,6 +76,8 @@ func withRig(t *testing.T, mode string, test func(*rig)) {
 		defer func() { cancel(); loops.Wait() }()
 		r := &rig{T: t}
 		r.a, r.b = r.newNode(1, mode, me.Username), r.newNode(2, mode, me.Username)
+		change(r.a.spec)
+		change(r.b.spec)
 		data := r.a.spec.Replication.DataDirectory
 		r.must(errors.Join(os.Mkdir(data, 0o755), os.WriteFile(data+"/table", nil, 0o644)))
 		r.facts.Peers = []cluster.Peer{{Run: cluster.Run{Member: 1, Inc: 1}, Name: "a"}, {Run: cluster.Run{Member: 2, Inc: 1}, Name: "b"}}
@@ -88,15 +97,18 @@ func (r *rig) newNode(no cluster.MemberNo, mode, user string) *node {
 		Processes:   []cluster.ProcessSpec{{Standby: "hot", User: user, StartTimeout: time.Minute}},
 		Replication: &cluster.ReplicationSpec{Engine: cluster.EngineScript, Mode: mode, MaxLag: 2 * time.Second, DataDirectory: dir + "/data", PasswordFile: dir + "/password"}}}
 	hosts := func(cluster.MemberNo) []string { return []string{"192.0.2.1"} }
-	driver := script.New(script.Config{Self: no, Spec: n.Spec, Run: n.runScript, Hosts: hosts,
+	ofDriver := *n.spec
+	ofDriver.Replication = new(*n.spec.Replication)
+	driver := script.New(script.Config{Self: no, Spec: func() *cluster.ServiceSpec { return &ofDriver }, Run: n.runScript, Hosts: hosts,
 		Holder: func() cluster.MemberNo { return n.currentFacts().Holder.Member },
 		Ask: func(ctx context.Context, _ cluster.MemberNo) (peer native.Peer, err error) {
 			sent, err := json.Marshal(n.other().Replica(ctx).Peer)
 			err = errors.Join(err, json.Unmarshal(sent, &peer))
 			return peer, err
 		}})
-	n.Replicator = New(Config{Node: fmt.Sprint(no), ReceiptFile: filepath.Join(dir, "databases", "db.json"), Driver: slowDisk{driver, n}, Runner: n, Log: slog.New(slog.DiscardHandler),
+	n.Replicator = New(Config{Node: fmt.Sprint(no), ReceiptFile: filepath.Join(dir, "databases", "db.json"), Driver: watchedDriver{driver, n}, Runner: n, Log: slog.New(slog.DiscardHandler),
 		Step: n.playCore, ReportSeq: func() uint64 { return 1 }, Hosts: hosts, IsServed: func() bool { return true },
+		Silent:        func() (set cluster.MemberSet) { r.do(func() { set = r.silent }); return set },
 		CheckReleased: func() (err error) { r.do(func() { err = n.unreleased }); return err },
 		ForceCommand:  func(cluster.MemberNo) api.Command { return api.OpForce.Command(api.ForceRequest{Service: "db"}) },
 		Raise:         func(k *alarm.Kind, _ string, _ ...any) { r.do(func() { n.alarms[k.Code] = true }) },
@@ -104,13 +116,18 @@ func (r *rig) newNode(no cluster.MemberNo, mode, user string) *node {
 	return n
 }
 
-// slowDisk delays the probes of a driver while its node is stalled.
-type slowDisk struct {
+// watchedDriver counts the samples of a driver, and delays its probes while its node is stalled.
+type watchedDriver struct {
 	*script.Driver
 	n *node
 }
 
-func (d slowDisk) ProbeDisk() error {
+func (d watchedDriver) Observe(ctx context.Context) (native.Sample, error) {
+	d.n.rig.do(func() { d.n.samples++ })
+	return d.Driver.Observe(ctx)
+}
+
+func (d watchedDriver) ProbeDisk() error {
 	for d.n.rig.holds(func() bool { return d.n.stalled }) {
 		time.Sleep(10 * time.Millisecond)
 	}

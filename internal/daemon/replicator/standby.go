@@ -189,7 +189,7 @@ func (r *Replicator) clone(ctx context.Context, f *decide.Facts, hosts []string,
 	if err := r.Driver.Install(keep); err != nil {
 		return fmt.Errorf("cannot install the clone: %w", err)
 	}
-	r.stored.Identity, r.unsaved, r.listedAt = c.Identity, false, time.Time{}
+	r.stored.Identity, r.unsaved = c.Identity, false
 	return r.accept(f, c.Tenure)
 }
 
@@ -205,7 +205,7 @@ func (r *Replicator) repairing(ctx context.Context, f *decide.Facts, state strin
 	r.rejoinErr = nil
 	r.report(f)
 	err := repair()
-	if r.repairErr = err; err != nil {
+	if r.repairErr, r.listedAt = err, (time.Time{}); err != nil {
 		r.Log.Warn("cannot repair the database", "err", err)
 		r.pause = min(max(2*r.pause, 2*time.Second), time.Minute)
 		r.notBefore = time.Now().Add(r.pause)
