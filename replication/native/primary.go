@@ -243,12 +243,15 @@ func (p *Primary) Drained() bool {
 	})
 }
 
-// Steady reports whether every other node is in sync and keeps up, and commits wait for all of them. No bound on loss then depends on
-// the time of the next sample.
+// Steady reports whether the other nodes are exactly the standbys in sync, commits wait for all of them, and they keep up.
 func (p *Primary) Steady() bool {
-	return p.observed && !p.spec.Async() && p.facts.Alone == 0 && !slices.ContainsFunc(p.facts.Peers, func(peer cluster.Peer) bool {
-		b := &p.standbys[peer.Member]
-		return peer.Member != p.self.Member && (!p.facts.InSync.Has(peer.Member) || !b.Streaming || b.unproven != "" || p.lag(b) > 0)
+	var nodes cluster.MemberSet
+	for _, peer := range p.facts.Peers {
+		nodes = nodes.With(peer.Member)
+	}
+	return p.observed && !p.spec.Async() && p.facts.Alone == 0 && nodes == p.facts.InSync && !slices.ContainsFunc(p.inSync().List(), func(n cluster.MemberNo) bool {
+		b := &p.standbys[n]
+		return !b.Streaming || b.unproven != "" || p.lag(b) > 0
 	})
 }
 

@@ -60,6 +60,7 @@ func TestAPrimaryIsSteadyOnlyWhileItsStandbyKeepsUp(t *testing.T) {
 		"the primary is silent":  {func(p *pair) { p.Unobserved(p.clock) }, false},
 		"the standby must leave": {func(p *pair) { p.distrust(p.Counted(), "why") }, false},
 		"the standby has left":   {func(p *pair) { p.facts.InSync = cluster.SetOf(1) }, false},
+		"the standby is removed": {func(p *pair) { p.facts.Peers = p.facts.Peers[:1] }, false},
 		"commits do not wait":    {func(p *pair) { p.spec.Mode = cluster.ReplicationAsync }, false},
 		"there is no quorum":     {func(p *pair) { p.facts.Alone = 1 }, false},
 	} {

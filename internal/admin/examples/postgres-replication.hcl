@@ -24,7 +24,7 @@ service "db" {
   }
   check "sql" {
     postgres = "host=/run/postgresql user=postgres"
-    every    = "5s" # each run starts a server process
+    every    = "6s" # each run starts a server process
     timeout  = "5s"
   }
 }

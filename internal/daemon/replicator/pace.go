@@ -29,7 +29,7 @@ func (r *Replicator) steadyState() *steady {
 	}
 	f := r.currentFacts()
 	if l := r.leading; l != nil {
-		if l.err == nil && !l.draining && l.Steady() {
+		if l.err == nil && !l.draining && time.Since(l.changedAt) >= steadyPoll && l.Steady() {
 			return &steady{tenure: l.tenure, peers: standbys(&f)}
 		}
 	} else if r.attached && r.released && r.sample.Streaming && f.InSync.Has(f.Self.Member) && r.Freshness().KeepsUp() {
@@ -38,7 +38,7 @@ func (r *Replicator) steadyState() *steady {
 	return nil
 }
 
-// awaitChange waits for at most steadyPoll. It returns earlier if the database has stopped, or a node that it replicates with may have failed.
+// awaitChange waits for about steadyPoll. It returns earlier if the database has stopped, or a node that it replicates with may have failed.
 func (r *Replicator) awaitChange(ctx context.Context, s *steady) {
 	tick := rt.NewTicker(primaryPoll)
 	defer tick.Stop()

@@ -1,6 +1,7 @@
 package replicator
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -58,4 +59,26 @@ func TestASteadyPrimaryReactsWithinOnePoll(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAPrimaryIsQueriedOftenAfterItsStandbysHaveChanged(t *testing.T) {
+	withChangedRig(t, cluster.ReplicationSync, asPostgres, func(r *rig) {
+		time.Sleep(5 * time.Second)
+		r.do(func() { r.facts.Peers = r.facts.Peers[:1]; r.commit(cluster.SetOf(1)) })
+		if a, _ := r.samplesIn(300 * time.Millisecond); a < 2 {
+			r.Errorf("%d queries in 300 ms", a)
+		}
+	})
+}
+
+func TestSavedDataIsListedAgainSoonAfterAnError(t *testing.T) {
+	withRig(t, cluster.ReplicationSync, func(r *rig) {
+		r.do(func() { r.b.state, r.b.unlisted = "primary", errors.New("input/output error") })
+		r.await("b has left", func() bool { return !r.inSync() })
+		r.await("b is in sync again", r.inSync)
+		r.do(func() { r.b.unlisted = nil })
+		if time.Sleep(1500 * time.Millisecond); len(r.b.Status().Divergent) != 1 {
+			r.Errorf("the saved data is not listed: %+v", r.b.Status())
+		}
+	})
 }

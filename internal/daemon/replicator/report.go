@@ -30,7 +30,7 @@ type reported struct {
 	failing, blocked, behind, diverged condition
 
 	divergent []native.Divergent
-	listedAt  time.Time
+	listDue   time.Time
 	ownState  decide.OwnReplica
 	ownAt     time.Time
 }
@@ -50,12 +50,7 @@ func (r *Replicator) report(f *decide.Facts) {
 		e.Seq, e.Before = r.ReportSeq(), &f.Facts
 		r.Step(e)
 	}
-	if age := time.Since(r.listedAt); age >= listEmptyEvery || age >= time.Second && len(r.divergent) > 0 {
-		if sets, err := r.Driver.Divergent(); err == nil {
-			r.divergent = sets
-		}
-		r.listedAt = time.Now()
-	}
+	r.listDivergent()
 	status := r.describe(f, own)
 	r.raiseAlarms(f, &status)
 
@@ -67,6 +62,19 @@ func (r *Replicator) report(f *decide.Facts) {
 		r.freshness = r.freshness.After(rt.Now(), r.sample, f.InSync.Has(f.Self.Member))
 	} else {
 		r.freshness.Answers = false
+	}
+}
+
+func (r *Replicator) listDivergent() {
+	if time.Now().Before(r.listDue) {
+		return
+	}
+	sets, err := r.Driver.Divergent()
+	if err == nil {
+		r.divergent = sets
+	}
+	if r.listDue = time.Now().Add(time.Second); err == nil && len(sets) == 0 {
+		r.listDue = time.Now().Add(listEmptyEvery)
 	}
 }
 

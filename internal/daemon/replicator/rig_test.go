@@ -54,8 +54,9 @@ type node struct {
 	ownState          cluster.ReplicaState
 	alarms            map[string]bool
 	promotions        int
-	samples           int  // calls of Observe
-	promotedUnguarded bool // without waiting, although a standby was in sync
+	samples           int   // calls of Observe
+	unlisted          error // of Divergent
+	promotedUnguarded bool  // without waiting, although a standby was in sync
 }
 
 // withRig runs a test once node 1 serves, and node 2 has been cloned and is in sync.
@@ -125,6 +126,14 @@ type watchedDriver struct {
 func (d watchedDriver) Observe(ctx context.Context) (native.Sample, error) {
 	d.n.rig.do(func() { d.n.samples++ })
 	return d.Driver.Observe(ctx)
+}
+
+func (d watchedDriver) Divergent() ([]native.Divergent, error) {
+	var err error
+	if d.n.rig.do(func() { err = d.n.unlisted }); err != nil {
+		return nil, err
+	}
+	return d.Driver.Divergent()
 }
 
 func (d watchedDriver) ProbeDisk() error {

@@ -150,7 +150,7 @@ func (r *Replicator) rewind(ctx context.Context, f *decide.Facts, hosts []string
 		if err := driver.SaveDivergent(ctx, c.Fork); err != nil {
 			return err
 		}
-		r.saved, r.unsaved, r.listedAt = c.Fork, false, time.Time{}
+		r.saved, r.unsaved, r.listDue = c.Fork, false, time.Time{}
 	}
 	recovering := !r.Runner.DatabaseStopped() && r.sample.Applied <= c.Fork && time.Since(r.startedAt) < max(r.Runner.Spec().Database().StartTimeout, time.Minute)
 	if !r.asStandby || recovering {
@@ -205,7 +205,7 @@ func (r *Replicator) repairing(ctx context.Context, f *decide.Facts, state strin
 	r.rejoinErr = nil
 	r.report(f)
 	err := repair()
-	if r.repairErr, r.listedAt = err, (time.Time{}); err != nil {
+	if r.repairErr, r.listDue = err, (time.Time{}); err != nil {
 		r.Log.Warn("cannot repair the database", "err", err)
 		r.pause = min(max(2*r.pause, 2*time.Second), time.Minute)
 		r.notBefore = time.Now().Add(r.pause)

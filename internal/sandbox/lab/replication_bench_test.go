@@ -25,7 +25,7 @@ type pgSystem struct {
 // checkedAsInExample gives the check of a spec the interval of hanode spec example postgres-replication.
 func checkedAsInExample(spec string) string {
 	return strings.Replace(spec, `check "sql" {`, `check "sql" {
-    every = "5s"`, 1)
+    every = "6s"`, 1)
 }
 
 func (b *dbBed) withReplication() pgSystem {
