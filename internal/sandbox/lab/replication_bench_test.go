@@ -198,7 +198,7 @@ func TestMeasureAgainstPatroni(t *testing.T) {
 				s := systems[name](b)
 				s.start()
 				if name == "throughput" {
-					results[name] = map[string][]float64{"pgbench ratio": b.measureThroughput(runs, scale)}
+					results[name] = map[string][]float64{"pgbench ratio": b.measureThroughput(2*runs, scale)} // a round varies by more than the effect
 				} else {
 					results[name] = b.measureGaps(s, runs, scale)
 				}

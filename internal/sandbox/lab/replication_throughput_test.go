@@ -1,12 +1,15 @@
 package lab
 
 import (
+	"errors"
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"regexp"
 	"runtime"
 	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/hanode/hanode/internal/sandbox/lab/world"
@@ -57,9 +60,26 @@ func (b *dbBed) turn(p, other *pgbenchPair, seconds int) {
 	other.background += otherCPU() - before
 }
 
+// readIntoCache reads the databases of all hosts at the same time. If the page cache cannot hold them all, the last one read would be favored.
+func (b *dbBed) readIntoCache(hosts []string) {
+	var readers sync.WaitGroup
+	errs := make([]error, len(hosts))
+	for i, host := range hosts {
+		readers.Go(func() {
+			result, err := b.bed.world.Host(host).Exec(b.ctx, b.script(host, "cat "+dbData+"/base/*/[0-9]* >/dev/null"))
+			if errs[i] = err; err == nil && result.Exit != 0 {
+				errs[i] = fmt.Errorf("cannot read the database on %s: %s", host, result.Stderr)
+			}
+		})
+	}
+	readers.Wait()
+	must(b.T, errors.Join(errs...))
+}
+
 // measureThroughput returns, for each round, the ratio of pgbench's throughput with hanode to that of a plain pair.
 //
-// The speed of a virtual disk drifts by more than a tenth within a minute, so the pairs take turns of one second.
+// The speed of a virtual disk drifts by more than a tenth within a minute, so the pairs take turns of one second. Their order is random,
+// because a periodic stall of the machine would otherwise hit the same pair for minutes.
 // hanode's daemons also run during the turns of the plain pair. The ratio is reduced by the share of the CPUs that they take from it.
 func (b *dbBed) measureThroughput(rounds, scale int) (ratios []float64) {
 	const turnsPerRound, warmUpSeconds = 30, 30
@@ -77,17 +97,19 @@ func (b *dbBed) measureThroughput(rounds, scale int) (ratios []float64) {
 	b.sh(client, "sync")
 	b.turn(plain, managed, warmUpSeconds)
 	b.turn(managed, plain, warmUpSeconds)
-	epoch := b.db().Epoch
+	epoch, order := b.db().Epoch, rand.New(rand.NewPCG(1, 1))
 	for range rounds {
 		*managed, *plain = pgbenchPair{hosts: managed.hosts}, pgbenchPair{hosts: plain.hosts}
-		for _, host := range slices.Concat(managed.hosts[:2], plain.hosts) { // otherwise the older pair has less of its data in the page cache
-			b.sh(host, "cat "+dbData+"/base/*/[0-9]* >/dev/null")
-		}
+		b.readIntoCache(slices.Concat(managed.hosts[:2], plain.hosts))
 		for range turnsPerRound / 2 {
-			b.turn(plain, managed, 1)
-			b.turn(managed, plain, 1)
-			b.turn(managed, plain, 1)
-			b.turn(plain, managed, 1)
+			first, second := plain, managed
+			if order.IntN(2) == 0 {
+				first, second = managed, plain
+			}
+			b.turn(first, second, 1)
+			b.turn(second, first, 1)
+			b.turn(second, first, 1)
+			b.turn(first, second, 1)
 		}
 		awaitStandbys()
 		taken := (managed.background.Seconds()/plain.busy.Seconds() - plain.background.Seconds()/managed.busy.Seconds()) / float64(runtime.NumCPU())

@@ -256,7 +256,7 @@ var table = []entry{
 			"--workloads create_4k_durable,untar_durable --rounds ${ROUNDS:-9}")},
 	{bench, "pgbench", "10 min", "pgbench on a volume, compared with a synchronous standby", "postgresql",
 		volbench(`pgbench --rounds ${ROUNDS:-15} ${SYSTEMS:+--systems "$SYSTEMS"}`)},
-	{bench, "patroni", "40 min", "Failover of PostgreSQL with its own replication and on a volume, compared with Patroni",
+	{bench, "patroni", "55 min", "Failover of PostgreSQL with its own replication and on a volume, compared with Patroni",
 		"postgresql, patroni, etcd-server, python3-etcd, 15 GiB in the temporary directory", []step{
 			{env: untimed + `HANODE_BENCH_PATRONI="${RUNS:-10} ${SCALE:-137}" HANODE_BENCH_SYSTEMS="$SYSTEMS"`, packages: lab,
 				run: "^TestMeasureAgainstPatroni$", timeout: "3h", flags: serial}}},
