@@ -18,74 +18,108 @@ const fillSegments = "select count(pg_logical_emit_message(false, '', 'x')) from
 // attempts allows for a background process that adds a record while a test needs exact positions.
 const attempts = 20
 
-// endBeforeLeftover makes the standby's WAL end where its recycled segment has the first record of a page. It stops both servers.
+const pageSize = 8192
+
+func (s *server) insertPosition() uint64 {
+	return uint64(parseLSN(s.sql("select pg_current_wal_insert_lsn()")))
+}
+
+// commit returns the end of a transaction with a message of that length.
+func (s *server) commit(payload uint64) uint64 {
+	s.sql(fmt.Sprintf("select pg_logical_emit_message(true, '', repeat('x', %d))", payload))
+	return s.insertPosition()
+}
+
+// commitUpTo reports whether it has made the WAL end at a position, which must be more than a page ahead in the same segment.
+func (s *server) commitUpTo(end uint64) bool {
+	first, at := s.commit(1000), s.commit(1000)
+	overhead := at - first - 1000
+	return s.commit(end-at-(end/pageSize-at/pageSize)*pageHeader-overhead) == end
+}
+
+// endBeforeLeftover makes the standby's WAL end where the unused part of its segment has the first record of a page. It stops both servers.
 func endBeforeLeftover(t *testing.T, primary, standby *server) {
 	t.Helper()
-	const pageSize, commitSize = 8192, 40
-	insertPosition := func() uint64 { return uint64(parseLSN(primary.sql("select pg_current_wal_insert_lsn()"))) }
-	commit := func(payload uint64) uint64 {
-		primary.sql(fmt.Sprintf("select pg_logical_emit_message(true, '', repeat('x', %d))", payload))
-		return insertPosition()
-	}
+	const commitSize = 40
 	for range attempts {
-		primary.sql("select pg_switch_wal()")
-		first, at := commit(1000), commit(1000)
-		overhead := at - first - 1000
+		at := primary.commit(1000)
 		standby.awaitReplay(primary)
 		file := filepath.Join(standby.data, "pg_wal", primary.sql("select pg_walfile_name(pg_current_wal_lsn())"))
 		old, err := os.ReadFile(file)
 		must(t, err)
-		for page := uint64(1); page < 100; page++ {
-			continued := uint64(binary.NativeEndian.Uint32(old[page*pageSize+16:])+7) &^ 7 // xlp_rem_len
-			if continued == 0 || continued >= commitSize {
-				continue
-			}
-			end := at - at%segmentSize + page*pageSize + pageHeader + continued
-			if commit(end-at-page*pageHeader-overhead) != end {
+		page, continued := at%segmentSize/pageSize+2, uint64(0)
+		for ; page < segmentSize/pageSize; page++ {
+			if continued = uint64(binary.NativeEndian.Uint32(old[page*pageSize+16:])+7) &^ 7; continued > 0 && continued < commitSize { // xlp_rem_len
 				break
 			}
-			standby.awaitReplay(primary)
-			if standby.stop(immediate); insertPosition() != end {
-				standby.start()
-				break
-			}
-			primary.stop(immediate)
-			standby.run(standby.bin+"/pg_waldump", "--limit=1", "-s", standby.driver().Format(native.Position(end)), file) // it fails without a record
-			return
 		}
+		if page >= segmentSize/pageSize {
+			primary.sql("select pg_switch_wal()")
+			continue
+		}
+		end := at - at%segmentSize + page*pageSize + pageHeader + continued
+		if !primary.commitUpTo(end) {
+			continue
+		}
+		standby.awaitReplay(primary)
+		if standby.stop(immediate); primary.insertPosition() != end {
+			standby.start()
+			continue
+		}
+		primary.stop(immediate)
+		standby.run(standby.bin+"/pg_waldump", "--limit=1", "-s", standby.driver().Format(native.Position(end)), file) // it fails without a record
+		return
 	}
-	t.Fatal("the standby's WAL never ended before a record of a recycled segment")
+	t.Fatal("the standby's WAL never ended before a leftover record")
 }
 
-func TestRecordsOfARecycledSegmentAreNotADivergence(t *testing.T) {
-	for name, recycle := range map[string]func(a, b *server) (primary, standby *server){
-		"by a restartpoint": func(a, b *server) (_, _ *server) {
+// swapByRewind promotes the standby b, and makes a its standby.
+func swapByRewind(a, b *server) (primary, standby *server) {
+	b.awaitReplay(a)
+	b.sql("select pg_promote(); select pg_create_physical_replication_slot('a', true); checkpoint")
+	a.sql("select pg_logical_emit_message(true, '', 'x')")
+	a.stop(immediate)
+	a.write("standby.signal", "")
+	a.start()
+	a.stop(fast)
+	must(a.t, a.driver().Rewind(a.t.Context(), []string{b.dir}))
+	a.write("postgresql.auto.conf", settings+fmt.Sprintf("primary_conninfo = 'host=%s user=%s'\nprimary_slot_name = a\n", b.dir, Role))
+	a.start()
+	return b, a
+}
+
+func TestLeftoverRecordsAreNotADivergence(t *testing.T) {
+	for name, leave := range map[string]func(a, b *server) (primary, standby *server){
+		"of a restartpoint": func(a, b *server) (_, _ *server) {
+			a.sql(fillSegments)
+			b.awaitReplay(a)
 			for range 2 {
 				a.sql("select pg_switch_wal(); checkpoint")
 				b.awaitReplay(a)
 				b.sql("checkpoint")
 			}
+			a.sql("select pg_switch_wal()")
 			return a, b
 		},
-		"by the source of pg_rewind": func(a, b *server) (_, _ *server) {
-			b.sql("select pg_promote(); select pg_create_physical_replication_slot('a', true); checkpoint")
-			a.sql("select pg_logical_emit_message(true, '', 'x')")
-			a.stop(immediate)
-			a.write("standby.signal", "")
-			a.start()
-			a.stop(fast)
-			must(a.t, a.driver().Rewind(a.t.Context(), []string{b.dir}))
-			a.write("postgresql.auto.conf", settings+fmt.Sprintf("primary_conninfo = 'host=%s user=%s'\nprimary_slot_name = a\n", b.dir, Role))
-			a.start()
-			return b, a
+		"of a segment that the source of pg_rewind has recycled": func(a, b *server) (primary, standby *server) {
+			a.sql(fillSegments)
+			primary, standby = swapByRewind(a, b)
+			primary.sql("select pg_switch_wal()")
+			return primary, standby
+		},
+		"of a promotion, which repeats its last page in the rest of the segment": func(a, b *server) (_, _ *server) {
+			for range attempts {
+				if a.sql("select pg_switch_wal()"); a.commitUpTo(a.commit(1000)/segmentSize*segmentSize + 2*pageSize + pageHeader + 16) {
+					break
+				}
+			}
+			a.commit(1000)
+			return swapByRewind(a, b)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := newPrimary(t)
-			b := a.newStandby()
-			a.sql(fillSegments)
-			b.awaitReplay(a)
-			primary, standby := recycle(a, b)
+			primary, standby := leave(a, a.newStandby())
 			endBeforeLeftover(t, primary, standby)
 
 			primary.start()

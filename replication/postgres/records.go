@@ -121,11 +121,8 @@ type record struct{ at, previous native.Position }
 
 var dumpedRecord = lazyregexp.New(`(?m)^rmgr: [^\n]*?, lsn: ([0-9A-F]+/[0-9A-F]+), prev ([0-9A-F]+/[0-9A-F]+)`)
 
-// records returns the replica's complete records from a position on.
-//
-// A standby writes only what it receives, so the rest of its last page has the records of a recycled segment. Their checksums are valid, and
-// pg_waldump does not check the predecessor of a page's first record. Such a leftover has its predecessor in a much earlier segment.
-func (d *Driver) records(ctx context.Context, c *control, tail []segment, from native.Position, options ...string) (found []record, err error) {
+// dumpRecords returns what pg_waldump takes for complete records, from a position on.
+func (d *Driver) dumpRecords(ctx context.Context, tail []segment, from native.Position, options ...string) (found []record, err error) {
 	out, status, err := d.dumpWAL(ctx, tail, from, options...)
 	if err != nil {
 		return nil, err
@@ -135,16 +132,26 @@ func (d *Driver) records(ctx context.Context, c *control, tail []segment, from n
 	for _, match := range dumpedRecord.FindAllStringSubmatch(out, -1) {
 		found = append(found, record{parseLSN(match[1]), parseLSN(match[2])})
 	}
+	return found, nil
+}
+
+// records returns the replica's complete records from a position on.
+//
+// A standby writes only what it receives, so the rest of its last page has earlier records. They are from a recycled segment, or from the
+// page with which a promotion has filled the rest of its segment. Their checksums are valid, and pg_waldump does not check the predecessor
+// of a page's first record. Such a leftover links across other records, which no real record does.
+func (d *Driver) records(ctx context.Context, c *control, tail []segment, from native.Position, options ...string) ([]record, error) {
+	found, err := d.dumpRecords(ctx, tail, from, options...)
 	if len(found) != 1 { // a second record proves that the first one was written at its position
-		return found, nil
+		return found, err
 	}
 	r := found[0]
-	if r.previous < c.checkpoint && c.checkpoint < r.at { // no real record links across another
+	if r.previous < c.checkpoint && c.checkpoint < r.at {
 		return nil, nil
 	}
-	// pg_rewind can leave a checkpoint that is older than the leftovers. Only a segment's first record links to an earlier segment.
-	if start := r.at - r.at%native.Position(c.segmentSize); r.previous < start && start < from {
-		if first, err := d.records(ctx, c, tail, start, "--limit=1"); err != nil || len(first) > 0 && first[0].at < r.at {
+	// The predecessor's segment may be gone, so the search stays in the record's own.
+	if after := max(r.previous+recordHeader, r.at-r.at%native.Position(c.segmentSize)); after < from {
+		if next, err := d.dumpRecords(ctx, tail, after, "--limit=1"); err != nil || len(next) > 0 && next[0].at < r.at {
 			return nil, err
 		}
 	}
