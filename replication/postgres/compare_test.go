@@ -88,6 +88,47 @@ func swapByRewind(a, b *server) (primary, standby *server) {
 	return b, a
 }
 
+// repeatedRecord is where swapAtRepeatedRecord leaves a record in each unused page.
+const repeatedRecord = pageHeader + 16
+
+// swapAtRepeatedRecord is swapByRewind at a page with a complete record. The promotion repeats that page in the rest of the segment.
+func swapAtRepeatedRecord(a, b *server) (primary, standby *server) {
+	for range attempts {
+		if a.sql("select pg_switch_wal()"); a.commitUpTo(a.commit(1000)/segmentSize*segmentSize + 2*pageSize + repeatedRecord) {
+			break
+		}
+	}
+	a.commit(1000)
+	return swapByRewind(a, b)
+}
+
+func TestOnlyARealIncompleteRecordAtTheEndOfASegmentIsAGap(t *testing.T) {
+	for _, want := range []native.Relation{native.Behind, native.Gap} {
+		for attempt := 0; ; attempt++ {
+			a := newPrimary(t)
+			primary, standby := swapAtRepeatedRecord(a, a.newStandby())
+			next := (primary.insertPosition()/segmentSize + 1) * segmentSize
+			exact := primary.commitUpTo(next-pageSize+repeatedRecord) && primary.insertPosition() == next-pageSize+repeatedRecord
+			if want == native.Gap {
+				primary.commit(2 * pageSize)
+			}
+			standby.awaitReplay(primary)
+			standby.stop(immediate)
+			exact = exact && (want == native.Gap || primary.insertPosition() == next-pageSize+repeatedRecord)
+			if primary.stop(immediate); !exact && attempt < attempts {
+				continue
+			}
+			c := standby.control()
+			must(t, os.RemoveAll(filepath.Join(standby.data, "pg_wal", c.segmentName(2, next/segmentSize))))
+			promoted := standby.copy()
+			promoted.start()
+			promoted.sql("select pg_promote()")
+			standby.requireRelation(promoted, want, "")
+			break
+		}
+	}
+}
+
 func TestLeftoverRecordsAreNotADivergence(t *testing.T) {
 	for name, leave := range map[string]func(a, b *server) (primary, standby *server){
 		"of a restartpoint": func(a, b *server) (_, _ *server) {
@@ -107,15 +148,7 @@ func TestLeftoverRecordsAreNotADivergence(t *testing.T) {
 			primary.sql("select pg_switch_wal()")
 			return primary, standby
 		},
-		"of a promotion, which repeats its last page in the rest of the segment": func(a, b *server) (_, _ *server) {
-			for range attempts {
-				if a.sql("select pg_switch_wal()"); a.commitUpTo(a.commit(1000)/segmentSize*segmentSize + 2*pageSize + pageHeader + 16) {
-					break
-				}
-			}
-			a.commit(1000)
-			return swapByRewind(a, b)
-		},
+		"of a promotion": swapAtRepeatedRecord,
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := newPrimary(t)

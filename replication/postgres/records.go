@@ -193,7 +193,7 @@ func (d *Driver) lastRecord(ctx context.Context, c *control) (timeline uint32, a
 
 // endsInRecord reports whether the incomplete record at a fork fills the rest of the replica's segment. PostgreSQL would request the new timeline
 // only from the next segment, and would never receive the beginning of that timeline.
-func (d *Driver) endsInRecord(c *control, s segment, fork native.Position) (torn bool, err error) {
+func (d *Driver) endsInRecord(ctx context.Context, c *control, s segment, fork native.Position) (torn bool, err error) {
 	lastPage := (s.number+1)*c.segmentSize - c.pageSize
 	if uint64(fork) <= lastPage {
 		err = d.asUser(func() error { torn = d.hasPage(c, s, lastPage); return nil })
@@ -203,8 +203,9 @@ func (d *Driver) endsInRecord(c *control, s segment, fork native.Position) (torn
 	if header == nil {
 		return err == nil, err
 	}
-	previous := binary.NativeEndian.Uint64(header[len(header)-recordHeader+8:]) // xl_prev, unless these are the remains of a recycled segment
-	return uint64(fork)-previous < c.segmentSize, nil
+	previous := binary.NativeEndian.Uint64(header[len(header)-recordHeader+8:]) // xl_prev; that of a leftover is before the last complete record
+	_, last, err := d.lastRecord(ctx, c)
+	return uint64(fork)-previous < c.segmentSize && previous >= uint64(last), err
 }
 
 // ownHeader returns the header of the replica's record at a position, or nil.

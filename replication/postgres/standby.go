@@ -196,7 +196,7 @@ func (d *Driver) relate(ctx context.Context, c *control, primary source) (out na
 			}
 			return native.Comparison{Relation: native.Diverged, Fork: fork}, nil
 		}
-		if torn, err = d.endsInRecord(c, tail[0], fork); err != nil {
+		if torn, err = d.endsInRecord(ctx, c, tail[0], fork); err != nil {
 			return out, err
 		}
 	}
