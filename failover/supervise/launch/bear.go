@@ -5,6 +5,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/internal/base/rt"
 )
 
 // birth is what a new process needs between fork and exec. There it may neither allocate nor grow its stack: everything was made before.
@@ -114,6 +116,7 @@ func bear(b *birth) (int, syscall.Errno) {
 			goto fail
 		}
 	}
+	rt.RestoreTimerSlack()
 	step = stepExec
 	syscall.RawSyscall6(unix.SYS_RT_SIGPROCMASK, unix.SIG_SETMASK, uintptr(unsafe.Pointer(&old)), 0, 8, 0, 0)
 	for i := range b.paths {

@@ -27,7 +27,14 @@ func TestMain(m *testing.M) {
 		case "be-realtime": // a real-time daemon that starts a program
 			runtime.LockOSThread()
 			fmt.Println(rt.Enter(rt.Daemon()).Sched)
-			res, err := Run(context.Background(), Program{Argv: []string{"sh", "-c", `sed 's/.*) . //' /proc/self/stat | cut -d' ' -f 16,37,38; grep VmLck /proc/self/status`}, Env: []string{"PATH=" + DefaultPath}})
+			if os.Args[2] == "fork server" {
+				n, err := openNursery()
+				if present.Store(n); err != nil {
+					fmt.Println(err)
+				}
+			}
+			res, err := Run(context.Background(), program("sh", "-c",
+				`sed 's/.*) . //' /proc/self/stat | cut -d' ' -f 16,37,38; grep VmLck /proc/self/status; cat /proc/self/timerslack_ns`))
 			fmt.Print(string(res.Output), err)
 			return
 		case "be-replaced": // a daemon whose package is upgraded while it runs
@@ -141,18 +148,20 @@ func TestAProgramOfARealtimeDaemonIsNotRealtime(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: SCHED_RR needs CAP_SYS_NICE")
 	}
-	p := program("/proc/self/exe", "be-realtime")
-	p.Argv[0], _ = os.Executable()
-	res, err := Run(t.Context(), p)
-	if err != nil {
-		t.Fatal(err)
-	}
-	lines := strings.Split(string(res.Output), "\n")
-	if lines[0] != "<nil>" {
-		t.Skip("real-time scheduling refused by this machine: " + lines[0])
-	}
-	if len(lines) < 3 || lines[1] != "0 0 0" || !strings.HasSuffix(strings.TrimSpace(lines[2]), " 0 kB") {
-		t.Errorf("%q", lines)
+	for _, way := range []string{"exec step", "fork server"} {
+		p := program("/proc/self/exe", "be-realtime", way)
+		p.Argv[0], _ = os.Executable()
+		res, err := Run(t.Context(), p)
+		if err != nil {
+			t.Fatal(err)
+		}
+		lines := strings.Split(string(res.Output), "\n")
+		if lines[0] != "<nil>" {
+			t.Skip("real-time scheduling refused by this machine: " + lines[0])
+		}
+		if len(lines) < 4 || lines[1] != "0 0 0" || !strings.HasSuffix(strings.TrimSpace(lines[2]), " 0 kB") || lines[3] == "0" {
+			t.Errorf("%s: %q", way, lines)
+		}
 	}
 }
 

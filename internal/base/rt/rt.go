@@ -195,7 +195,7 @@ func populateText() {
 }
 
 // Reset takes back, for the calling thread and process, what a child inherited from a real-time daemon: SCHED_OTHER,
-// nice 0, OOM score 0. Memory locks do not outlive an exec (mlock(2)). The caller must have locked its goroutine to its
+// timer slack, nice 0, OOM score 0. Memory locks do not outlive an exec (mlock(2)). The caller must have locked its goroutine to its
 // thread and exec from there: the new program gets the attributes of the thread that called exec.
 func Reset() error {
 	var errs []error
@@ -204,6 +204,7 @@ func Reset() error {
 			errs = append(errs, fmt.Errorf("cannot reset the scheduling policy to SCHED_OTHER: %w", err))
 		}
 	}
+	RestoreTimerSlack()
 	if err := unix.Setpriority(unix.PRIO_PROCESS, 0, 0); err != nil && !errors.Is(err, unix.EACCES) && !errors.Is(err, unix.EPERM) {
 		errs = append(errs, fmt.Errorf("cannot reset the nice value to 0: %w", err))
 	}
@@ -211,6 +212,18 @@ func Reset() error {
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
+}
+
+// RestoreTimerSlack gives the calling thread the kernel's default timer slack if it has none. Recent kernels set the slack of a real-time
+// thread to 0, and its children keep that after they have left the class. It may be called between fork and exec.
+//
+//go:norace
+//go:nosplit
+func RestoreTimerSlack() {
+	const defaultSlackNs = 50_000 // PR_SET_TIMERSLACK(2const)
+	if slack, _, _ := syscall.RawSyscall6(unix.SYS_PRCTL, unix.PR_GET_TIMERSLACK, 0, 0, 0, 0, 0); slack == 0 {
+		syscall.RawSyscall6(unix.SYS_PRCTL, unix.PR_SET_TIMERSLACK, defaultSlackNs, 0, 0, 0, 0)
+	}
 }
 
 // Calm takes the real-time class off a process that was started a moment ago, so that it does not begin its work with it. Only a help: Reset makes sure.
