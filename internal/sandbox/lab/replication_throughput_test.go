@@ -5,12 +5,15 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"regexp"
 	"runtime"
 	"slices"
 	"strconv"
-	"sync"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/hanode/hanode/internal/sandbox/lab/world"
 )
@@ -60,20 +63,30 @@ func (b *dbBed) turn(p, other *pgbenchPair, seconds int) {
 	other.background += otherCPU() - before
 }
 
-// readIntoCache reads the databases of all hosts at the same time. If the page cache cannot hold them all, the last one read would be favored.
-func (b *dbBed) readIntoCache(hosts []string) {
-	var readers sync.WaitGroup
-	errs := make([]error, len(hosts))
-	for i, host := range hosts {
-		readers.Go(func() {
-			result, err := b.bed.world.Host(host).Exec(b.ctx, b.script(host, "cat "+dbData+"/base/*/[0-9]* >/dev/null"))
-			if errs[i] = err; err == nil && result.Exit != 0 {
-				errs[i] = fmt.Errorf("cannot read the database on %s: %s", host, result.Stderr)
-			}
-		})
+// lockInMemory keeps the tables of a host in the page cache until the test ends. It reads them again without readahead, because a small
+// write to a large folio takes more CPU time, and the size of the folios would otherwise depend on how each database was created.
+func (b *dbBed) lockInMemory(host string) {
+	paths, err := filepath.Glob(filepath.Join(b.bed.world.Host(host).Dir(), dbData, "base/*/[0-9]*"))
+	if must(b.T, err); len(paths) == 0 {
+		b.Fatalf("%s has no tables", host)
 	}
-	readers.Wait()
-	must(b.T, errors.Join(errs...))
+	for _, path := range paths {
+		f, err := os.Open(path)
+		must(b.T, err)
+		fd := int(f.Fd())
+		must(b.T, errors.Join(f.Sync(), unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED), unix.Fadvise(fd, 0, 0, unix.FADV_RANDOM)))
+		for chunk, offset := make([]byte, 64<<20), 0; ; offset += len(chunk) {
+			n, err := unix.Pread(fd, chunk, int64(offset))
+			if must(b.T, err); n == 0 {
+				break
+			}
+			mapped, err := unix.Mmap(fd, int64(offset), n, unix.PROT_READ, unix.MAP_SHARED)
+			must(b.T, err)
+			b.Cleanup(func() { must(b.T, unix.Munmap(mapped)) })
+			must(b.T, errors.Join(unix.Madvise(mapped, unix.MADV_RANDOM), unix.Mlock(mapped)))
+		}
+		f.Close()
+	}
 }
 
 // measureThroughput returns, for each round, the ratio of pgbench's throughput with hanode to that of a plain pair.
@@ -95,12 +108,14 @@ func (b *dbBed) measureThroughput(rounds, scale int) (ratios []float64) {
 	}
 	awaitStandbys()
 	b.sh(client, "sync")
+	for _, host := range slices.Concat(managed.hosts[:2], plain.hosts) {
+		b.lockInMemory(host)
+	}
 	b.turn(plain, managed, warmUpSeconds)
 	b.turn(managed, plain, warmUpSeconds)
 	epoch, order := b.db().Epoch, rand.New(rand.NewPCG(1, 1))
 	for range rounds {
 		*managed, *plain = pgbenchPair{hosts: managed.hosts}, pgbenchPair{hosts: plain.hosts}
-		b.readIntoCache(slices.Concat(managed.hosts[:2], plain.hosts))
 		for range turnsPerRound / 2 {
 			first, second := plain, managed
 			if order.IntN(2) == 0 {

@@ -257,7 +257,7 @@ var table = []entry{
 	{bench, "pgbench", "10 min", "pgbench on a volume, compared with a synchronous standby", "postgresql",
 		volbench(`pgbench --rounds ${ROUNDS:-15} ${SYSTEMS:+--systems "$SYSTEMS"}`)},
 	{bench, "patroni", "55 min", "Failover of PostgreSQL with its own replication and on a volume, compared with Patroni",
-		"postgresql, patroni, etcd-server, python3-etcd, 15 GiB in the temporary directory", []step{
+		"postgresql, patroni, etcd-server, python3-etcd, 12 GB of memory, 15 GiB in the temporary directory", []step{
 			{env: untimed + `HANODE_BENCH_PATRONI="${RUNS:-10} ${SCALE:-137}" HANODE_BENCH_SYSTEMS="$SYSTEMS"`, packages: lab,
 				run: "^TestMeasureAgainstPatroni$", timeout: "3h", flags: serial}}},
 	{bench, "drbd", "1 h", "Volumes, compared with DRBD on virtual machines", qemu + ", 8 GB of memory", []step{
