@@ -73,8 +73,8 @@ func endBeforeLeftover(t *testing.T, primary, standby *server) {
 	t.Fatal("the standby's WAL never ended before a leftover record")
 }
 
-// swapByRewind promotes the standby b, and makes a its standby.
-func swapByRewind(a, b *server) (primary, standby *server) {
+// diverge promotes the standby b, and leaves a stopped with a record of its own. A shutdown as a primary could remove the WAL that a rewind needs.
+func diverge(a, b *server) {
 	b.awaitReplay(a)
 	b.sql("select pg_promote(); select pg_create_physical_replication_slot('a', true); checkpoint")
 	a.sql("select pg_logical_emit_message(true, '', 'x')")
@@ -82,6 +82,11 @@ func swapByRewind(a, b *server) (primary, standby *server) {
 	a.write("standby.signal", "")
 	a.start()
 	a.stop(fast)
+}
+
+// swapByRewind promotes the standby b, and makes a its standby.
+func swapByRewind(a, b *server) (primary, standby *server) {
+	diverge(a, b)
 	must(a.t, a.driver().Rewind(a.t.Context(), []string{b.dir}))
 	a.write("postgresql.auto.conf", settings+fmt.Sprintf("primary_conninfo = 'host=%s user=%s'\nprimary_slot_name = a\n", b.dir, Role))
 	a.start()
@@ -229,6 +234,14 @@ func TestAFormerPrimaryWithUnsentRecordsHasDiverged(t *testing.T) {
 	primary.sql("select pg_logical_emit_message(true, '', 'x')")
 	primary.stop(immediate)
 	primary.requireRelation(standby, native.Diverged, "")
+}
+
+func TestTheTimeoutsOfThePrimaryDoNotEndARewind(t *testing.T) {
+	a := newPrimary(t)
+	b := a.newStandby()
+	diverge(a, b)
+	b.sql("alter database postgres set statement_timeout = 1; alter database postgres set idle_session_timeout = 1")
+	must(t, a.driver().Rewind(t.Context(), []string{b.dir}))
 }
 
 func (s *server) requireRelation(primary *server, want native.Relation, evidence string) {
