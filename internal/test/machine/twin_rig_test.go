@@ -42,7 +42,8 @@ type twinProgram struct {
 var twinPostgres = twinProgram{name: "postgres", service: "db", units: "postgresql postgresql@15-main", port: 5432, ask: askPostgres,
 	pidFile:   "/run/postgresql/15-main.pid",
 	configure: "echo 'host all all 10.0.0.0/8 trust' >>/etc/postgresql/15/main/pg_hba.conf",
-	populate:  "pg -c 'create table kept (n bigint)'"}
+	// The table has free pages. Otherwise a full disk would stop whichever server happens to need a new one.
+	populate: "pg -c 'create table kept with (vacuum_truncate = false) as select generate_series(1, 100000)::bigint as n' -c 'delete from kept' -c 'vacuum kept'"}
 
 var twinPrograms = []twinProgram{
 	twinPostgres,
