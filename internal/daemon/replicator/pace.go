@@ -12,12 +12,16 @@ import (
 const (
 	primaryPoll = 100 * time.Millisecond
 	standbyPoll = 250 * time.Millisecond
-	hurriedPoll = 5 * time.Millisecond   // while a promotion or a drain is waiting
-	steadyPoll  = 500 * time.Millisecond // each query takes CPU time from the database
+	hurriedPoll = 5 * time.Millisecond // while a promotion or a drain is waiting
+
+	// Each query takes CPU time from the database. The primary's interval adds to the time for which a stalled standby blocks commits.
+	steadyPrimaryPoll = 200 * time.Millisecond
+	steadyStandbyPoll = 500 * time.Millisecond
 )
 
 // steady is a state in which a step has nothing to do. It has what can be checked without a query.
 type steady struct {
+	poll   time.Duration
 	tenure cluster.Epoch
 	peers  cluster.MemberSet // the standbys, or the primary
 }
@@ -29,20 +33,20 @@ func (r *Replicator) steadyState() *steady {
 	}
 	f := r.currentFacts()
 	if l := r.leading; l != nil {
-		if l.err == nil && !l.draining && time.Since(l.changedAt) >= steadyPoll && l.Steady() {
-			return &steady{tenure: l.tenure, peers: standbys(&f)}
+		if l.err == nil && !l.draining && l.Steady() {
+			return &steady{poll: steadyPrimaryPoll, tenure: l.tenure, peers: standbys(&f)}
 		}
 	} else if r.attached && r.released && r.sample.Streaming && f.InSync.Has(f.Self.Member) && r.Freshness().KeepsUp() {
-		return &steady{peers: cluster.SetOf(f.Holder.Member)}
+		return &steady{poll: steadyStandbyPoll, peers: cluster.SetOf(f.Holder.Member)}
 	}
 	return nil
 }
 
-// awaitChange waits for about steadyPoll. It returns earlier if the database has stopped, or a node that it replicates with may have failed.
+// awaitChange waits until the next poll is due. It returns earlier if the database has stopped, or a node that it replicates with may have failed.
 func (r *Replicator) awaitChange(ctx context.Context, s *steady) {
 	tick := rt.NewTicker(primaryPoll)
 	defer tick.Stop()
-	for end := time.Now().Add(steadyPoll - primaryPoll/2); r.awaitTimer(ctx, tick.C); tick.Next() {
+	for end := time.Now().Add(s.poll - primaryPoll/2); r.awaitTimer(ctx, tick.C); tick.Next() {
 		if time.Now().After(end) || r.Silent()&s.peers != 0 || r.Runner.Tenure() != s.tenure || r.Runner.DatabaseStopped() {
 			return
 		}

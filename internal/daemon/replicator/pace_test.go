@@ -18,15 +18,15 @@ func (r *rig) samplesIn(d time.Duration) (a, b int) {
 	return a, b
 }
 
-func TestASteadyDatabaseIsQueriedTwiceASecond(t *testing.T) {
+func TestASteadyDatabaseIsQueriedLessOften(t *testing.T) {
 	fast := func(s *cluster.ServiceSpec) { asPostgres(s); s.Detection = "fast" }
 	for name, c := range map[string]struct {
 		mode             string
 		change           func(*cluster.ServiceSpec)
 		primary, standby int
 	}{
-		"sync":           {cluster.ReplicationSync, asPostgres, 20, 20},
-		"strict":         {cluster.ReplicationStrict, asPostgres, 20, 20},
+		"sync":           {cluster.ReplicationSync, asPostgres, 50, 20},
+		"strict":         {cluster.ReplicationStrict, asPostgres, 50, 20},
 		"async":          {cluster.ReplicationAsync, asPostgres, 100, 20},
 		"fast detection": {cluster.ReplicationSync, fast, 100, 40},
 		"script":         {cluster.ReplicationSync, func(*cluster.ServiceSpec) {}, 100, 40},
@@ -61,7 +61,8 @@ func TestASteadyPrimaryReactsWithinOnePoll(t *testing.T) {
 	}
 }
 
-func TestAPrimaryIsQueriedOftenAfterItsStandbysHaveChanged(t *testing.T) {
+// The driver releases waiting commits with a sample in the next 300 ms.
+func TestAPrimaryIsQueriedSoonAfterItsStandbysHaveChanged(t *testing.T) {
 	withChangedRig(t, cluster.ReplicationSync, asPostgres, func(r *rig) {
 		time.Sleep(5 * time.Second)
 		r.do(func() { r.facts.Peers = r.facts.Peers[:1]; r.commit(cluster.SetOf(1)) })

@@ -13,7 +13,7 @@ import (
 )
 
 // serveEvery is how often the primary looks for lost slots and for a changed password.
-const serveEvery = 3*time.Second - steadyPoll/2
+const serveEvery = 3 * time.Second
 
 // leading is the state of a tenure on this node.
 type leading struct {
@@ -22,8 +22,7 @@ type leading struct {
 	draining bool
 
 	waits      native.Waits
-	applied    bool      // the database has accepted waits
-	changedAt  time.Time // when waits were last set; the driver may need further samples to release waiting commits
+	applied    bool // the database has accepted waits
 	promotedAt time.Time
 	servedAt   time.Time
 	served     cluster.MemberSet // the standbys that have a slot
@@ -59,7 +58,7 @@ func (r *Replicator) lead(ctx context.Context, f *decide.Facts) time.Duration {
 	r.reportStandbys() // before anything that can take time, because a Degrade may be due
 	if w := l.Waits(); !errors.Is(r.observeErr, errStopped) && (!l.applied || w != l.waits || r.sample.Overridden) {
 		err := r.Driver.WaitFor(ctx, w)
-		l.waits, l.applied, l.changedAt, l.err = w, err == nil, time.Now(), errors.Join(l.err, err)
+		l.waits, l.applied, l.err = w, err == nil, errors.Join(l.err, err)
 	}
 	if !serving {
 		return r.promote(ctx, f)
