@@ -3,6 +3,7 @@ package service
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"strings"
 	"time"
 
@@ -45,7 +46,7 @@ func (s *Runner) Tend(now cluster.Instant) {
 		s.postOrder(orderStandby{})
 	}
 	starting, running := s.starting.Load(), s.allRunning()
-	runs := !starting && running && len(s.procs.Processes()) > 0 && !s.awaitsChecks()
+	runs := !starting && !s.opening.Load() && running && len(s.procs.Processes()) > 0 && !s.awaitsChecks()
 	s.mu.Lock()
 	change := runs && !s.health.up && s.outage.fell != 0 && s.health.unhealthy == ""
 	if change { // what had ended runs again
@@ -57,7 +58,7 @@ func (s *Runner) Tend(now cluster.Instant) {
 	}
 	unchecked := s.health.unchecked && s.readyAt != 0 && len(s.Spec().Checks) > 0
 	change = o.look(now, s.wasReady(), s.health.up && !unchecked && s.health.unhealthy == "") || change
-	finishing := starting && running && s.unsuccessfulCheck() == ""
+	finishing := starting && running && !s.checksHaveFailed()
 	if s.serving() && !finishing && o.why == "" && s.readyAt == 0 && s.pastStart() && now.Sub(s.startedAt()) >= provesItself {
 		o.begin(s.notInTime(""), now)
 		change = true
@@ -88,6 +89,12 @@ func (s *Runner) notInTime(why string) string {
 		text += ": " + why
 	}
 	return text
+}
+
+// checksHaveFailed applies the service's healthy rule to the checks of its programs. It requires mu.
+func (s *Runner) checksHaveFailed() bool {
+	_, failed, _ := s.judgePrograms(maps.Clone(s.checks))
+	return failed
 }
 
 // unsuccessfulCheck describes a check whose last result is not a success, or returns "". It requires mu.

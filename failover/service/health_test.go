@@ -243,3 +243,42 @@ func TestALongPromotionIsNeitherFailedNorReady(t *testing.T) {
 		})
 	}
 }
+
+func TestOneMissedProbeDoesNotFailALongPromotion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, "hot check")
+		r.config.Spec.Processes[0].Promote, r.config.Spec.Checks[0].Failures = []string{"promote"}, 5
+		r.start()
+		r.inject("start-active", errHangs)
+		r.promote()
+		for _, probe := range []error{nil, nil, nil, nil, nil, nil, errInjected, nil} { // start_timeout is 10 s
+			r.inject("probe", probe)
+			time.Sleep(2 * time.Second)
+			r.Tend(r.w.Now())
+		}
+		if why := r.WhyDown(); why != "" {
+			t.Errorf("it is down because %q", why)
+		}
+	})
+}
+
+func TestAHotStandbyIsNotReadyDuringALongHookBeforeItsPromotion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, "hot check before-start")
+		r.config.Spec.Processes[0].Promote, r.config.Spec.Hooks[0].Timeout = []string{"promote"}, 50*time.Second
+		r.start()
+		synctest.Wait()
+		r.inject("before-start", errHangs)
+		r.promote()
+		for range 25 { // start_timeout is 10 s
+			time.Sleep(time.Second)
+			r.Tend(r.w.Now())
+		}
+		r.TellHealth()
+		r.locked(func() {
+			if r.health.Up || r.health.Ready {
+				t.Errorf("its health is %+v", r.health)
+			}
+		})
+	})
+}

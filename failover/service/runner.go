@@ -108,6 +108,7 @@ type wishes struct {
 type course struct {
 	dormant   atomic.Bool   // the standby was not started, because the service is stopped
 	halted    atomic.Bool   // the processes were stopped by order, or are being so
+	opening   atomic.Bool   // a tenure is beginning, so the processes of a hot standby may still have their old role
 	starting  atomic.Bool   // a start or promotion of the processes is in progress, including its after-start hooks
 	cycling   atomic.Bool   // the processes of the active node are being stopped for a restart
 	restarted atomic.Uint64 // counts the orders to restart that were carried out, well or not

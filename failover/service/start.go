@@ -14,6 +14,8 @@ func (s *Runner) startTenure(ctx context.Context, o orderOpen) {
 	if !s.isCurrent(o.epoch) {
 		return
 	}
+	s.opening.Store(true)
+	defer s.opening.Store(false)
 	s.beginTimeline(o)
 	s.prepared = false
 	s.halted.Store(false)
