@@ -86,7 +86,10 @@ func (d *Driver) Observe(ctx context.Context) (s native.Sample, err error) {
 		}
 	}
 	// PostgreSQL releases waiting commits only when a standby replies, even if it no longer waits for the one that is missing.
-	if time.Now().Before(d.nudgeUntil) {
+	if !d.nudgeUntil.IsZero() {
+		if time.Now().After(d.nudgeUntil) { // the last write is made however late this sample is
+			d.nudgeUntil = time.Time{}
+		}
 		_, _ = d.query(ctx, fmt.Sprintf(writeWAL, "local")) // otherwise the standby's next status message releases them
 	}
 	return s, nil

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"os/user"
@@ -196,5 +197,8 @@ func (s *server) driver() *Driver {
 	spec := &cluster.ServiceSpec{
 		Replication: &cluster.ReplicationSpec{DataDirectory: s.data, PasswordFile: filepath.Join(s.dir, "password"), Port: port},
 		Processes:   []cluster.ProcessSpec{{Start: []string{s.bin + "/postgres"}, User: s.user.Username, Standby: "hot"}}}
-	return New(Config{Self: 1, Spec: func() *cluster.ServiceSpec { return spec }, Run: s.try})
+	dial := func(ctx context.Context, _, path string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "unix", path)
+	}
+	return New(Config{Self: 1, Spec: func() *cluster.ServiceSpec { return spec }, Run: s.try, Dial: dial})
 }
