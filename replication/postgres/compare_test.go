@@ -240,8 +240,15 @@ func TestTheTimeoutsOfThePrimaryDoNotEndARewind(t *testing.T) {
 	a := newPrimary(t)
 	b := a.newStandby()
 	diverge(a, b)
-	b.sql("alter database postgres set statement_timeout = 1; alter database postgres set idle_session_timeout = 1")
-	must(t, a.driver().Rewind(t.Context(), []string{b.dir}))
+	b.sql("insert into pg_db_role_setting select oid, 0, array(select name || '=1' from pg_settings " +
+		"where name in ('statement_timeout', 'idle_session_timeout', 'transaction_timeout')) from pg_database where datname = 'postgres'")
+	d := a.driver()
+	conn, err := d.connectTo(t.Context(), []string{b.dir})
+	must(t, err)
+	defer hangUp(conn)
+	_, err = queryOn(t.Context(), conn, "select pg_sleep(0.05)") // as long as the checkpoint before a rewind
+	must(t, err)
+	must(t, d.Rewind(t.Context(), []string{b.dir}))
 }
 
 func (s *server) requireRelation(primary *server, want native.Relation, evidence string) {

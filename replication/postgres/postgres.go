@@ -105,9 +105,31 @@ func (d *Driver) tryTool(ctx context.Context, name string, args ...string) (outp
 }
 
 // sessionSettings keep the defaults of the database from affecting hanode's queries, and those queries out of its log.
-var sessionSettings = map[string]string{"application_name": "hanode", "search_path": "pg_catalog", "statement_timeout": "0", "lock_timeout": "0",
-	"idle_session_timeout": "0", "default_transaction_read_only": "off", "default_transaction_isolation": "read committed", "standard_conforming_strings": "on",
-	"log_statement": "none", "log_min_duration_statement": "-1", "log_duration": "off", "log_min_error_statement": "panic"}
+func (d *Driver) sessionSettings() map[string]string {
+	settings := map[string]string{"application_name": "hanode", "search_path": "pg_catalog",
+		"default_transaction_read_only": "off", "default_transaction_isolation": "read committed", "standard_conforming_strings": "on",
+		"log_statement": "none", "log_min_duration_statement": "-1", "log_duration": "off", "log_min_error_statement": "panic"}
+	for _, name := range d.timeouts() {
+		settings[name] = "0"
+	}
+	return settings
+}
+
+// timeouts lists the settings with which a server can end hanode's statements. A server refuses a connection with a setting
+// that it does not know. All nodes have the same major version, and one without data only sends short queries.
+func (d *Driver) timeouts() []string {
+	names := []string{"statement_timeout", "lock_timeout", "idle_session_timeout"}
+	if version, _ := d.readFile(filepath.Join(d.dataDir(), "PG_VERSION")); majorVersion(version) >= 17 {
+		names = append(names, "transaction_timeout")
+	}
+	return names
+}
+
+// majorVersion parses the file PG_VERSION. It returns 0 for anything but a number.
+func majorVersion(content []byte) int {
+	major, _ := strconv.Atoi(strings.TrimSpace(string(content)))
+	return major
+}
 
 // connect opens a connection to the local server, at the socket that postmaster.pid names.
 func (d *Driver) connect(ctx context.Context) (*pgconn.PgConn, error) {
@@ -124,7 +146,7 @@ func (d *Driver) connect(ctx context.Context) (*pgconn.PgConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg.RuntimeParams = sessionSettings
+	cfg.RuntimeParams = d.sessionSettings()
 	cfg.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return d.Dial(ctx, d.user(), filepath.Join(pid[4], ".s.PGSQL."+pid[3]))
 	}

@@ -108,8 +108,12 @@ func (d *Driver) PrepareRewind(ctx context.Context, hosts []string) error {
 // Rewind undoes the divergent writes of a server that was shut down cleanly. After an error, the data directory is not usable.
 func (d *Driver) Rewind(ctx context.Context, hosts []string) error {
 	d.Close()
-	// pg_rewind turns statement_timeout off only with a statement, which can itself be canceled. Its session is idle while it reads the target.
-	source := d.connInfo(hosts, "hanode_rewind", "-c statement_timeout=0", "-c idle_session_timeout=0") + " dbname=postgres"
+	// pg_rewind turns timeouts off only with statements, which can themselves be canceled. Its session is idle while it reads the target.
+	var options []string
+	for _, name := range d.timeouts() {
+		options = append(options, "-c "+name+"=0")
+	}
+	source := d.connInfo(hosts, "hanode_rewind", options...) + " dbname=postgres"
 	_, err := d.tool(ctx, "pg_rewind", "--no-ensure-shutdown", "-D", d.dataDir(), "--source-server", source)
 	if err == nil { // pg_rewind also succeeds if it finds nothing to do, and then writes no label
 		_, err = d.readFile(filepath.Join(d.dataDir(), "backup_label"))

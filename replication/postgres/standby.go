@@ -49,7 +49,7 @@ func (d *Driver) connectTo(ctx context.Context, hosts []string) (*pgconn.PgConn,
 		return nil, err
 	}
 	cfg.Password = password
-	for name, value := range sessionSettings {
+	for name, value := range d.sessionSettings() {
 		if !strings.HasPrefix(name, "log_") { // only a superuser may set those
 			cfg.RuntimeParams[name] = value
 		}

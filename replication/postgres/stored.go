@@ -147,7 +147,7 @@ func (d *Driver) Inspect(ctx context.Context, receipt native.Position) (s native
 	if err != nil || s.Empty {
 		return s, err
 	}
-	if major, _ := strconv.Atoi(strings.TrimSpace(string(version))); major < minVersion {
+	if majorVersion(version) < minVersion {
 		return s, fmt.Errorf("a replication block needs PostgreSQL %d or later, but %s is older; keep it on a volume instead", minVersion, dir)
 	}
 	if pid := d.postmaster(); pid != "" {
