@@ -49,7 +49,7 @@ type feed struct {
 	seq uint64
 }
 
-func (f *feed) next(b *testing.B) {
+func (f *feed) next(b testing.TB) {
 	f.seq++
 	pos := cluster.Position{Epoch: 1, Gen: 1, Seq: f.seq}
 	f.buf, _ = replication.AppendRecord(f.buf[:0], pos, &f.op)
@@ -66,8 +66,8 @@ func (f *feed) next(b *testing.B) {
 	}
 }
 
-func newFeed(b *testing.B, size int) *feed {
-	return &feed{j: benchJournal(b), op: replication.Op{Kind: replication.Write, Volume: 1, ID: 7, Data: make([]byte, size)}}
+func newFeed(j *Journal, size int) *feed {
+	return &feed{j: j, op: replication.Op{Kind: replication.Write, Volume: 1, ID: 7, Data: make([]byte, size)}}
 }
 
 func quantiles(b *testing.B, took []time.Duration) {
@@ -84,7 +84,7 @@ func quantiles(b *testing.B, took []time.Duration) {
 func BenchmarkAppend(b *testing.B) {
 	for _, size := range []int{64, 4096, 128 << 10} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {
-			f := newFeed(b, size)
+			f := newFeed(benchJournal(b), size)
 			took := make([]time.Duration, 0, b.N)
 			b.SetBytes(int64(size))
 			b.ReportAllocs()
@@ -102,7 +102,7 @@ func BenchmarkAppend(b *testing.B) {
 func BenchmarkSync(b *testing.B) {
 	for _, writers := range []int{1, 4, 16} {
 		b.Run(fmt.Sprint(writers), func(b *testing.B) {
-			f := newFeed(b, 4096)
+			f := newFeed(benchJournal(b), 4096)
 			var mu sync.Mutex
 			var wg sync.WaitGroup
 			var n atomic.Int64
@@ -143,7 +143,9 @@ func BenchmarkRoom(b *testing.B) {
 			case "allocated":
 				err = f.Allocate(size)
 			case "zeroed":
-				err = (&Journal{}).zero(&segment{f: f, size: size})
+				if err = f.Allocate(size); err == nil {
+					err = (&segment{f: f, size: size}).fill(size)
+				}
 			case "used-before":
 				if err = f.Allocate(size); err == nil {
 					ones := slices.Repeat([]byte{1}, 1<<20)

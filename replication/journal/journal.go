@@ -7,7 +7,7 @@
 //     they survive a power cut. A record whose Append or Sync failed may or may not be found.
 //   - What Open finds is a prefix of what was appended, at least up to the last record of which Sync or Checkpoint returned nil.
 //     If it cannot give that, it refuses: the error names file, offset and remedy.
-//   - Room is there before it is needed: records go into segments that are allocated and written with zeros beforehand. An Append that finds no room
+//   - Room is there before it is needed: records go into segments that are allocated beforehand. An Append that finds no room
 //     fails before it has written anything.
 //   - After a failed write or Sync the journal is broken for good, in this process and, as far as a mark can be left, for the next one:
 //     the kernel may have dropped dirty pages, and a later fdatasync may succeed without them.
@@ -132,6 +132,7 @@ type segment struct {
 	base     cluster.Position // of the record before its first
 	last     uint64           // its last record that counts
 	end      int64            // where the next frame goes; 0: not read yet
+	filled   int64            // the file is known to have been written up to here; see fill
 	marks    []mark
 	dirty    bool
 	based    bool // its first frame is durable
@@ -295,7 +296,9 @@ func (j *Journal) append(first uint64, last cluster.Position, parts ...[]byte) e
 	if pad := padding(s.end, frameSize+int64(size)); len(pad) > 0 {
 		j.vec = append(j.vec, pad)
 	}
-	err = s.f.WriteVec(j.vec, s.end)
+	if err = s.fill(s.end + frameSize + int64(size)); err == nil {
+		err = s.f.WriteVec(j.vec, s.end)
+	}
 	clear(j.vec)
 	if err != nil {
 		return j.fail(fmt.Errorf("cannot append to the journal: %w", err))

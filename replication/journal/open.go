@@ -420,7 +420,9 @@ func (o *opening) judge(h *hole) (torn bool, err error) {
 func (o *opening) settle(head int, last cluster.Position, gap *hole, torn bool) error {
 	kept := o.chain[:head+1]
 	for _, f := range kept {
-		f.segment.based = true
+		if f.segment.based = true; f != kept[head] {
+			f.filled = f.size // if it was cut short, syncs in the rest are slower during its next use
+		}
 		o.segs = append(o.segs, &f.segment)
 		if f.end > 0 { // read above: it may never have been synced
 			if err := f.f.Sync(); err != nil {

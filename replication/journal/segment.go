@@ -19,7 +19,7 @@ func join(dir, name string) string { return filepath.Join(dir, name) }
 const (
 	segSuffix = ".seg"
 	nextName  = "next.tmp"
-	// zeroStep is how much of a new segment is written with zeros between two syncs, so that the syncs of records beside it do not wait long.
+	// zeroStep is how much of a new segment is filled with zeros at a time. One append and the next sync wait for that.
 	zeroStep = 4 << 20
 	// zeroPiece is how much is written at once: the page cache keeps that together, and an append of a few KiB into a large piece costs many times as much.
 	zeroPiece = 16 << 10
@@ -156,11 +156,11 @@ func (j *Journal) makeFile(s, old *segment) (err error) {
 			err = j.fs.SyncDir(j.dir)
 		}
 		if err == nil {
-			err = warm(s.f, s.size)
+			s.filled, err = old.filled, warm(s.f, old.filled)
 		}
 	} else {
 		if s.f, err = j.fs.Create(tmp); err == nil {
-			err = j.zero(s)
+			err = s.f.Allocate(s.size)
 		}
 	}
 	if err != nil {
@@ -173,27 +173,25 @@ func (j *Journal) makeFile(s, old *segment) (err error) {
 	return takePlace(j.fs, s.f, j.dir, nextName, segName(s.no))
 }
 
-// zero gives a new file its room and writes it, so that a sync of records has no metadata to write.
-func (j *Journal) zero(s *segment) error {
-	if err := s.f.Allocate(s.size); err != nil {
-		return err
+// fill writes zeros through the end of the step that contains the byte before upto, unless that part of the file was written earlier.
+// Only the first sync in each step then has metadata to write. Zeros that records replace before a sync never reach the disk.
+func (s *segment) fill(upto int64) error {
+	if upto <= s.filled {
+		return nil
 	}
-	z := make([]byte, min(zeroPiece, s.size))
-	for off := int64(0); off < s.size; {
-		n := min(int64(len(z)), s.size-off)
-		if err := s.f.WriteVec([][]byte{z[:n]}, off); err != nil {
+	end := min((upto+zeroStep-1)/zeroStep*zeroStep, s.size)
+	for off := max(s.filled, s.end); off < end; {
+		n := min(zeroPiece-off%zeroPiece, end-off)
+		if err := s.f.WriteVec([][]byte{zeros[:n]}, off); err != nil {
 			return err
 		}
-		if off += n; off%zeroStep == 0 && off < s.size {
-			if err := s.f.Sync(); err != nil {
-				return err
-			}
-		}
+		off += n
 	}
+	s.filled = end
 	return nil
 }
 
-var zeroBlock [headSize]byte
+var zeros [zeroPiece]byte
 
 // padding returns the zeros that complete the last block of a write, unless an earlier write has begun that block. The kernel must read a block that is not
 // in its cache before it can change a part of it, and a segment that has been idle may have left the cache. Nothing after the last frame has a meaning.
@@ -202,7 +200,7 @@ func padding(off, length int64) []byte {
 	if used == 0 || used > length {
 		return nil
 	}
-	return zeroBlock[used:]
+	return zeros[used:headSize]
 }
 
 // warm reads a file that is used again, so that writing a part of a page need not wait for the page.
