@@ -4,6 +4,13 @@ package replication
 // While it exists, the volume is not in a state that a service has written, so it has no restore point.
 const RewindDir = ".hanode-rewind"
 
+// The names of a patch in the staging directory of the first volume: while it is written, after the commit, and after the finish.
+const (
+	PatchDraft     = "patch.tmp"
+	PatchCommitted = "patch"
+	PatchApplied   = "done"
+)
+
 // StagingMode is the st_mode of a staging directory.
 const StagingMode = 0o040700
 

@@ -439,11 +439,13 @@ func (s *session) apply(op *replication.Op) (err error) {
 	if st.Clock = clock; stamp != 0 {
 		st.Current = clock.Second * int64(time.Second)
 	}
-	st.Partial = true
-	if err := delta.Apply(store{a}, op); err != nil {
-		return err
+	if op.Kind != replication.Write || !a.isPatch(delta.Ref{Volume: op.Volume, ID: op.ID}) {
+		st.Partial = true
+		if err := delta.Apply(store{a}, op); err != nil {
+			return err
+		}
+		st.Partial = false
 	}
-	st.Partial = false
 	if st.Held && len(a.points) > 0 { // nobody is served during a rewind, so these seconds refer to the state before it
 		a.editLast().Until = st.Clock.Second
 	}
@@ -453,15 +455,4 @@ func (s *session) apply(op *replication.Op) (err error) {
 		st.Held = st.Held && st.Rewinding
 	}
 	return err
-}
-
-// rewinding reports whether a volume has the staging directory of a rewind. mu is held.
-func (a *Archive) rewinding() (bool, error) {
-	for i := range a.st.Volumes {
-		_, n, err := delta.Lookup(a.pending, uint8(i+1), []string{replication.RewindDir})
-		if err != nil || n != nil && replication.IsStaging(n.Mode, n.UID) {
-			return err == nil, err
-		}
-	}
-	return false, nil
 }

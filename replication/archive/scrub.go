@@ -206,6 +206,9 @@ func (c *scrub) verify(equal func(*delta.Inode) (bool, error)) error {
 		return err
 	}
 	return c.change(func() error {
+		if c.a.isPatch(c.watched) {
+			return nil
+		}
 		n, err := c.a.pending.Inode(c.watched)
 		ok := false
 		if err == nil && n != nil {

@@ -243,7 +243,7 @@ func (a *Archive) forecast() {
 	if n := r.Decide().Delete; n > kept.Delete {
 		sp.expiring = r.Files[n-1].No
 	}
-	// A patch and the growth of the files can each be as large as the data was, and the archive would record both.
+	// A patch and the growth of the files can each be as large as the data was.
 	largest := r.Mirror
 	for i := range r.Files {
 		largest = max(largest, r.Files[i].Volumes)

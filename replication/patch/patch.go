@@ -27,9 +27,9 @@ type ID = replication.FileID
 
 // Names in the staging directory. All others are file IDs in hexadecimal.
 const (
-	draftName   = "patch.tmp"
-	patchName   = "patch"
-	doneName    = "done"
+	draftName   = replication.PatchDraft
+	patchName   = replication.PatchCommitted
+	doneName    = replication.PatchApplied
 	reserveName = "reserve" // occupies the space by which files will grow
 )
 

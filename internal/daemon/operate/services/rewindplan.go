@@ -381,7 +381,7 @@ func spaceShortage(spec *cluster.ServiceSpec, r *api.RewindPlan, inv loss.Invent
 			need[d.Device] += r.SpaceBytes[i]
 		}
 		if withArchive && spec.Rewind.Dir == "" && (len(spec.Rewind.Nodes) == 0 || slices.Contains(spec.Rewind.Nodes, x.Node)) {
-			need[x.Disks[0].Device] += sum(r.SpaceBytes) + r.Bytes // the archive records the patch, and keeps what it overwrites
+			need[x.Disks[0].Device] += sum(r.SpaceBytes) + r.Bytes // the archive records the patch if it has to compare, and keeps what it overwrites
 		}
 		for i, d := range x.Disks {
 			reserve := cmp.Or(spec.Rewind.MinFree, d.SizeBytes/10)
