@@ -439,7 +439,9 @@ func (s *session) apply(op *replication.Op) (err error) {
 	if st.Clock = clock; stamp != 0 {
 		st.Current = clock.Second * int64(time.Second)
 	}
-	if op.Kind != replication.Write || !a.isPatch(delta.Ref{Volume: op.Volume, ID: op.ID}) {
+	if patch, err := a.isPatch(delta.Ref{Volume: op.Volume, ID: op.ID}); err != nil {
+		return err
+	} else if !patch || op.Kind != replication.Write {
 		st.Partial = true
 		if err := delta.Apply(store{a}, op); err != nil {
 			return err

@@ -206,8 +206,8 @@ func (c *scrub) verify(equal func(*delta.Inode) (bool, error)) error {
 		return err
 	}
 	return c.change(func() error {
-		if c.a.isPatch(c.watched) {
-			return nil
+		if patch, err := c.a.isPatch(c.watched); patch || err != nil {
+			return err
 		}
 		n, err := c.a.pending.Inode(c.watched)
 		ok := false

@@ -21,20 +21,19 @@ func (a *Archive) rewinding() (bool, error) {
 	return false, nil
 }
 
-// isPatch reports whether an inode is the patch of a rewind. No restore point has that file, so the mirror need not have its content.
-// After a read error it reports false, which only costs the work that it would have saved. mu is held.
-func (a *Archive) isPatch(r delta.Ref) bool {
+// isPatch reports whether an inode is the patch of a rewind. No restore point has that file, so the mirror need not have its content. mu is held.
+func (a *Archive) isPatch(r delta.Ref) (bool, error) {
 	if !a.st.Rewinding || r.Volume != 1 {
-		return false
+		return false, nil
 	}
-	names, _ := a.pending.Names(r)
-	if len(names) != 1 {
-		return false
+	names, err := a.pending.Names(r)
+	if err != nil || len(names) != 1 {
+		return false, err
 	}
 	switch names[0].Name {
 	case replication.PatchDraft, replication.PatchCommitted, replication.PatchApplied:
-		dir, found, _ := a.stagingDir(1)
-		return found && dir == names[0].Dir
+		dir, found, err := a.stagingDir(1)
+		return found && dir == names[0].Dir, err
 	}
-	return false
+	return false, nil
 }

@@ -8,7 +8,7 @@
 //   - What Open finds is a prefix of what was appended, at least up to the last record of which Sync or Checkpoint returned nil.
 //     If it cannot give that, it refuses: the error names file, offset and remedy.
 //   - Room is there before it is needed: records go into segments that are allocated beforehand. An Append that finds no room
-//     fails before it has written anything.
+//     fails before it has written anything. Allocating does not reserve space on a thin device, or for an overwrite on a copy-on-write file system.
 //   - After a failed write or Sync the journal is broken for good, in this process and, as far as a mark can be left, for the next one:
 //     the kernel may have dropped dirty pages, and a later fdatasync may succeed without them.
 //   - AppendBulk weakens one thing: the data of large writes can be read only until Discard lets it go (bulk.go).

@@ -421,7 +421,7 @@ func (o *opening) settle(head int, last cluster.Position, gap *hole, torn bool) 
 	kept := o.chain[:head+1]
 	for _, f := range kept {
 		if f.segment.based = true; f != kept[head] {
-			f.filled = f.size // if it was cut short, syncs in the rest are slower during its next use
+			f.filled = f.size // a guess that affects only speed, like filling the last segment and the spares again
 		}
 		o.segs = append(o.segs, &f.segment)
 		if f.end > 0 { // read above: it may never have been synced

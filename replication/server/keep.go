@@ -24,7 +24,7 @@ func (w *works) roomForSites() int64 {
 }
 
 // segmentMaker makes the segments of a growing journal ahead of their use. A writer would wait for
-// each new one to be filled with zeros.
+// each new one to be allocated and synced.
 type segmentMaker struct {
 	mu   sync.Mutex
 	halt context.CancelFunc // nil: it has not been started

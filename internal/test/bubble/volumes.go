@@ -35,7 +35,7 @@ func (m *Machine) localSpec(s cluster.ServiceSpec) cluster.ServiceSpec {
 	for i := range s.Volumes {
 		v := &s.Volumes[i]
 		v.Path, v.Backing = m.Path(v.Path), m.Path(v.Backing)
-		v.JournalSize = 16 << 20 // the smallest, because its segments are filled with zeros
+		v.JournalSize = 16 << 20 // the smallest, because its segments are allocated in advance
 	}
 	return s
 }

@@ -95,8 +95,8 @@ func (c *cluster) addStores(t *testing.T, names []string) (stores []*store) {
 	return stores
 }
 
-// service returns the block of a service with the store's volume. The journal is small, because an emulated
-// machine needs a long time to fill the first segments of a large one with zeros.
+// service returns the block of a service with the store's volume. The journal is small, so that a short test
+// mostly reuses segments instead of filling new ones with zeros.
 func (s *store) service(more string) string {
 	return fmt.Sprintf("service %q {\nnodes = [\"a\", \"b\"]\nvolume \"data\" {\npath = %q\njournal_size = \"64MiB\"\n%s\n}\n%s}\n", s.name, s.dir(), settings[s.name], more)
 }
