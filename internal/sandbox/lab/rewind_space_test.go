@@ -152,6 +152,8 @@ func TestTightDiskRewindSurvivesTheLossOfItsNode(t *testing.T) {
 		t.Log(o.sees(nodeB, "sleep 1; hanode alarm list", "rewind-failed", siteWait))
 		o.tells(nodeB, "cat /srv/db/0 > /dev/null", 1, "busy")
 		o.switchesOn(nodeA)
+		o.sees(nodeB, "sleep 1; hanode status db", "degraded start-failed", siteWait) // b could not finish the rewind
+		o.types(nodeB, "hanode service clear db")
 		o.has(o.good)
 	})
 }
