@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hanode/hanode/internal/test/warm"
 	"github.com/hanode/hanode/replication"
 	"github.com/hanode/hanode/replication/tree"
 )
@@ -167,6 +168,9 @@ func TestMeasureFirstCopy(t *testing.T) {
 	f := &figures{t: t, of: map[string][]float64{}}
 	from := randomTree(t, memory+"/a", rand.NewChaCha8([32]byte{1}))
 	url := daemon(t, memory, memory+"/a/tree")
+	release, err := warm.Memory(3 * *mega << 20) // for the page cache of a copy
+	must(t, err)
+	defer release()
 	parts := &figures{t: t, of: map[string][]float64{}} // the times without the sync are not reported
 	systems := [2]func(dir string){
 		func(dir string) {

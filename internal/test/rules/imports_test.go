@@ -235,7 +235,8 @@ var mayImport = map[string][]string{
 	"internal/sandbox/demoapp": {"internal/base/boottime", "internal/base/page", "replication"}, // as any application: the library for regions
 	"internal/sandbox/lab":     {"cluster", "internal/api", "internal/base/boottime", "internal/base/drain", "internal/base/rt", "internal/sandbox/daemons", "internal/sandbox/demoapp", "replication/memory/examples"},
 	"internal/test/operator":   {"internal/sandbox/lab/world"}, // its judge shares no code with the product
-	"internal/test/volbench":   {"cluster", "internal/base/boottime", "replication"},
+	"internal/test/volbench":   {"cluster", "internal/base/boottime", "internal/test/warm", "replication"},
+	"internal/test/warm":       {},
 
 	"cmd/hanode": {"cluster", "replication/recorder", "failover/power", "failover/supervise", "replication/server", "internal/api", "internal/admin/cli",
 		"internal/admin/examples", "internal/daemon/guard", "internal/admin/import", "internal/daemon/member", "internal/daemon/node",

@@ -21,6 +21,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/hanode/hanode/internal/test/warm"
 )
 
 // result is a line of the report.
@@ -199,7 +201,7 @@ func (b *bench) makeDisks(size int) error {
 		}
 		b.later(func() { syscall.Unmount(b.disks[i], syscall.MNT_DETACH) })
 	}
-	release, err := warmMemory(size) // for the page cache
+	release, err := warm.Memory(size) // for the page cache
 	if err != nil {
 		return err
 	}

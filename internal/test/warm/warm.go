@@ -1,4 +1,5 @@
-package main
+// Package warm keeps the page faults of a hypervisor out of benchmarks.
+package warm
 
 import (
 	"fmt"
@@ -7,12 +8,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// warmMemory gives the kernel about so many bytes of free pages that have been touched, and returns a function that undoes it.
+// Memory gives the kernel about so many bytes of free pages that have been touched, and returns a function that undoes it.
 //
 // A virtual machine with free page reporting returns large free blocks to its host. The next use of each page is then a fault in the host, which takes
 // longer than a replicated write, and chance decides which system gets such pages. One page in every 2 MiB stays allocated, so the others never form a
 // block that is large enough to be reported. The kernel uses small free blocks first.
-func warmMemory(bytes int) (release func(), _ error) {
+func Memory(bytes int) (release func(), _ error) {
 	const stride = 2 << 20
 	page := os.Getpagesize()
 	b, err := unix.Mmap(-1, 0, bytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
