@@ -37,7 +37,7 @@ type comparing struct {
 type request struct {
 	*comparing
 	off, len int64
-	received int64         // bytes of content; only the writer of the request uses it
+	received atomic.Int64  // bytes of content
 	holeEnd  *atomic.Int64 // shared by the requests of a span: the highest offset that the source has named as that of its next data
 }
 
@@ -344,6 +344,8 @@ func (a *asker) post(m message, r *request) error {
 }
 
 // answer hands a message to the writer of its request, which thereby sees the request's messages in order.
+//
+// A full message for a new file is written directly from its frame. No snapshot has to save that range, and the messages of a request do not overlap.
 func (c *contents) answer(m message) error {
 	c.mu.Lock()
 	r := c.under[m.req]
@@ -358,6 +360,13 @@ func (c *contents) answer(m message) error {
 	if n := max(m.len, int64(len(m.data))); m.kind != mDone && (m.off < r.off || n > r.len || m.off > r.off+r.len-n) {
 		return fmt.Errorf("%w: the content at offset %d (%d bytes) was not requested", ErrFrame, m.off, n)
 	}
+	if r.fresh && len(m.data) == dataMost {
+		return c.take(answer{m, r})
+	}
+	if c.t.backlog.Acquire(c.t.ctx, m.memory()) != nil {
+		return context.Cause(c.t.ctx)
+	}
+	m.data = keepData(m.data)
 	select {
 	case w <- answer{m, r}:
 		return nil
@@ -414,7 +423,7 @@ func (c *contents) take(a answer) error {
 		}
 		return c.put(a)
 	}
-	if a.r.received >= writeBehindFrom {
+	if a.r.received.Load() >= writeBehindFrom {
 		c.t.t.StartWriteback(a.r.id, a.r.off, a.r.len)
 	}
 	c.done.Add(a.r.len)
@@ -428,7 +437,7 @@ func (c *contents) take(a answer) error {
 // put writes what differs.
 func (c *contents) put(a answer) error {
 	a.r.changed.Store(true)
-	a.r.received += int64(len(a.data))
+	a.r.received.Add(int64(len(a.data)))
 	c.written.Add(int64(len(a.data)))
 	return c.t.apply(a.operation())
 }

@@ -196,7 +196,7 @@ func (m *message) memory() int64 {
 	return int64(n)
 }
 
-// spareData holds buffers for full messages of content, which make up nearly all of a large transfer.
+// spareData holds buffers for full messages of content, which make up nearly all of a file that was rewritten.
 var spareData = sync.Pool{New: func() any { return new([dataMost]byte) }}
 
 // keepData copies content out of its frame. The caller passes the copy to releaseData after its last use.
@@ -245,10 +245,6 @@ func (t *target) receive(m message) (bool, error) {
 			return true, nil
 		}
 	case mData, mZero, mDiffers, mDone:
-		if t.backlog.Acquire(t.ctx, m.memory()) != nil {
-			return true, nil
-		}
-		m.data = keepData(m.data)
 		return false, t.content.answer(m)
 	}
 	return false, fmt.Errorf("%w: unexpected message of type %d from the source", ErrFrame, m.kind)

@@ -378,7 +378,12 @@ func (c *conn) Send(frame []byte) error {
 		return net.ErrClosed
 	default:
 	}
-	c.out = append(binary.LittleEndian.AppendUint32(c.out[:0], uint32(len(frame))), frame...)
+	c.out = binary.LittleEndian.AppendUint32(c.out[:0], uint32(len(frame)))
+	if c.closer != nil && len(frame) > dataMost { // a second write costs less than a copy; without a closer, a write can outlast this call
+		_, err := (&net.Buffers{c.out, frame}).WriteTo(c.rw)
+		return err
+	}
+	c.out = append(c.out, frame...)
 	return c.until(func() error {
 		_, err := c.rw.Write(c.out)
 		return err
