@@ -16,7 +16,8 @@ import (
 // Source answers a follower until it says that it is done, the channel ends or ctx does. The tree may change meanwhile in any way. Before it is called, the
 // source has noted its position and streams every operation after it.
 func Source(ctx context.Context, ch Channel, t *Tree, opt SourceOptions) error {
-	s := &source{ctx: ctx, t: t, opt: opt, link: newLink(ch, 1<<20), pace: pace{rate: opt.Rate, busy: opt.Busy}}
+	// One full message at a time waits to be sent, so that it is still in the CPU's cache then.
+	s := &source{ctx: ctx, t: t, opt: opt, link: newLink(ch, dataMost), pace: pace{rate: opt.Rate, busy: opt.Busy}}
 	return s.run()
 }
 
