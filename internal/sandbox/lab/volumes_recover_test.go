@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/sandbox/lab/probe"
 )
@@ -133,10 +135,13 @@ func TestCopiesAreVerifiedMendedAndGivenBack(t *testing.T) {
 	s.refused(s.active, 3, "is the active", "volume", "verify", volume, "--node", s.active)
 
 	blob := s.backing(standby) + "/tree/papers/blob"
-	f, err := os.OpenFile(blob, os.O_WRONLY, 0)
+	f, err := os.OpenFile(blob, os.O_RDWR, 0)
 	s.must(err)
-	_, err = f.WriteAt([]byte("a bit that the disk has turned"), 2_000_000)
+	// Like a fault of the disk, a store through a mapping raises no event. The replica would notice a write at once.
+	content, err := unix.Mmap(int(f.Fd()), 0, 3_000_000, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	s.must(err)
+	content[2_000_000] ^= 1
+	s.must(unix.Munmap(content))
 	s.must(f.Close())
 	s.until("the scrub finds it", 30*time.Second, func() bool {
 		st, err := s.status(s.ctx, standby)
