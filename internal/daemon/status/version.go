@@ -4,10 +4,10 @@ import (
 	"context"
 	"encoding/json"
 	"os"
-	"os/exec"
 	"strings"
 	"time"
 
+	"github.com/hanode/hanode/failover/supervise/launch"
 	"github.com/hanode/hanode/internal/api"
 )
 
@@ -42,10 +42,10 @@ func Installed(ctx context.Context) string {
 func versionOf(ctx context.Context, path string) string {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, path, "version", "--json", "--socket", os.DevNull) // no daemon is to answer
-	out, err := cmd.Output()
+	// os/exec would pass the daemon's real-time priority on to the program.
+	r, err := launch.Run(ctx, launch.Program{Argv: []string{path, "version", "--json", "--socket", os.DevNull}}) // no daemon is to answer
 	var v struct{ Command api.Version }
-	if err != nil || json.Unmarshal(out, &v) != nil {
+	if err != nil || r.Code != 0 || json.Unmarshal(r.Output, &v) != nil {
 		return ""
 	}
 	return v.Command.Version

@@ -1,14 +1,25 @@
 package status
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
 	"testing/synctest"
 
+	"github.com/hanode/hanode/failover/supervise/launch"
+	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/daemon/snapshot"
 )
+
+func TestMain(m *testing.M) {
+	if len(os.Args) > 1 && os.Args[1] == launch.Subcommand {
+		fmt.Fprintln(os.Stderr, launch.Child(os.Args[2:]))
+		os.Exit(127)
+	}
+	os.Exit(m.Run())
+}
 
 type emptyCluster struct{ snapshot.Source }
 
@@ -36,12 +47,14 @@ func TestVersionReportsAnUpgradeThatAwaitsARestart(t *testing.T) {
 		}
 		return
 	}
+	_ = rt.Hurry(rt.Priority) // without the privilege, the last case shows nothing
 	b := &Reporter{Deps: Deps{Release: "1.0", Cluster: emptyCluster{}}}
 	for _, c := range []struct{ script, want string }{
 		{`echo '{"command": {"version": "1.1"}}'`, "1.1"},
 		{`echo '{"command": {"version": "1.0"}}'`, ""},
 		{`echo '{"command": {"version": "1.1"}}'; exit 1`, ""},
 		{`echo nonsense`, ""},
+		{`printf '{"command": {"version": "policy %s"}}' $(cut -d' ' -f41 /proc/self/stat)`, "policy 0"}, // SCHED_OTHER
 	} {
 		must(os.Remove(path))
 		must(os.WriteFile(path, []byte("#!/bin/sh\n"+c.script+"\n"), 0o700))

@@ -150,7 +150,7 @@ var mayImport = map[string][]string{
 	"internal/daemon/restorepoints": {"cluster", "internal/api", "internal/daemon/snapshot", "replication/delta", "replication/recorder"},
 	"internal/daemon/admit":         {"cluster", "internal/api", "internal/daemon/snapshot", "replication/loss"},
 	"internal/daemon/status": {"cluster", "failover/remedy", "failover/claim", "failover/alarm", "failover/decide", "failover/notify", "failover/plan", "failover/service", "internal/api",
-		"internal/base/smallfile", "internal/daemon/local", "internal/daemon/membership", "internal/daemon/peers", "internal/daemon/restorepoints",
+		"failover/supervise/launch", "internal/base/smallfile", "internal/daemon/local", "internal/daemon/membership", "internal/daemon/peers", "internal/daemon/restorepoints",
 		"internal/daemon/site", "internal/daemon/snapshot", "internal/daemon/tickets", "replication", "internal/daemon/survey", "internal/daemon/admit"},
 	"internal/daemon/preflight": {"cluster", "replication/tree", "replication/loss", "replication/server", "internal/base/boottime", "failover/agent", "failover/power", "failover/residue", "failover/supervise/launch",
 		"failover/supervise/ocf", "failover/supervise/unit", "internal/api", "internal/base/cgroup", "internal/daemon/disks", "internal/daemon/local",
