@@ -163,7 +163,10 @@ func (j *unitJudge) compile(text string) {
 	if program := cluster.Program(j.process.Start); len(program) < len(j.process.Start) {
 		options := j.process.Start[1 : len(j.process.Start)-len(program)-1]
 		limits = strings.NewReplacer("--rtprio", "LimitRTPRIO", "--memlock", "LimitMEMLOCK", "unlimited", "infinity").Replace(strings.Join(options, "\n")) + "\n"
-		j.process.Start = program
+		if stop := cluster.Program(j.process.Stop); len(stop) > 0 && !slices.Equal(j.process.Stop, slices.Concat(j.process.Start[:len(options)+2], stop)) {
+			j.Errorf("the stop command has other limits than the program:\n%s", text)
+		}
+		j.process.Start, j.process.Stop = program, cluster.Program(j.process.Stop)
 	} else {
 		j.Errorf("the program inherits the daemon's limits:\n%s", text)
 	}
@@ -171,19 +174,24 @@ func (j *unitJudge) compile(text string) {
 		j.hooks[i].Exec = cluster.Program(j.hooks[i].Exec)
 	}
 	p := j.process
-	var argv []string
-	for _, a := range p.Start {
-		argv = append(argv, strings.ReplaceAll(fmt.Sprintf("%q", a), "%", "%%"))
-	}
-	unit := fmt.Sprintf("[Service]\nExecStart=%s\nUser=%s\nGroup=%s\nSupplementaryGroups=%s\nUMask=%s\nNoNewPrivileges=%v\nAmbientCapabilities=%s\nWorkingDirectory=%s\n"+
+	unit := fmt.Sprintf("[Service]\nExecStart=%s\nExecStop=%s\nUser=%s\nGroup=%s\nSupplementaryGroups=%s\nUMask=%s\nNoNewPrivileges=%v\nAmbientCapabilities=%s\nWorkingDirectory=%s\n"+
 		"KillSignal=SIG%s\nKillMode=mixed\nTimeoutStartSec=%v\nTimeoutStopSec=%v\nLimitNOFILE=%d\nEnvironmentFile=%s\nRuntimeDirectoryPreserve=yes\n",
-		strings.Join(argv, " "), strings.TrimPrefix(p.User, "root"), p.Group, strings.Join(p.Groups, " "), cmp.Or(p.Umask, "0022"), p.NoNewPrivs, strings.Join(p.Capabilities, " "), p.Dir,
+		unitCommand(p.Start), unitCommand(p.Stop), strings.TrimPrefix(p.User, "root"), p.Group, strings.Join(p.Groups, " "), cmp.Or(p.Umask, "0022"), p.NoNewPrivs, strings.Join(p.Capabilities, " "), p.Dir,
 		p.StopSignal, p.StartTimeout.Seconds(), p.StopTimeout.Seconds(), p.FilesMax, p.EnvFile)
 	dir := j.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "rebuilt.service"), []byte(unit+limits), 0o644); err != nil {
 		j.Fatal(err)
 	}
 	j.rebuilt = analyzeUnit(j.T, dir, "rebuilt.service")
+}
+
+// unitCommand quotes a command for a unit file.
+func unitCommand(argv []string) string {
+	var words []string
+	for _, a := range argv {
+		words = append(words, strings.ReplaceAll(fmt.Sprintf("%q", a), "%", "%%"))
+	}
+	return strings.Join(words, " ")
 }
 
 // privileges fails if the block passes fewer security tests than the unit, or runs a command as root that the unit does not.
@@ -231,6 +239,8 @@ func (j *unitJudge) carried(key, value string) bool {
 	switch kind := strings.TrimSuffix(key, "Mode"); {
 	case key == "ExecStart":
 		return j.sameCommand()
+	case key == "ExecStop": // systemd signals the processes that the command leaves
+		return slices.Equal(original[key], j.rebuilt.lines[key]) && j.process.SignalAfterStop
 	case key == "Type":
 		return (value == "notify") == (j.process.Ready == "notify") && value != "forking" && value != "oneshot"
 	case key == "NoNewPrivileges":
