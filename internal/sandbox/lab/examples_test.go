@@ -119,10 +119,13 @@ func packagesOf(t *testing.T, name string) {
 	apt(append([]string{"install", "-y", "--reinstall", "--no-install-recommends", "--download-only"}, withUserPackage(name)...)...)
 }
 
-// withUserPackage adds the package that creates the program's user. It must be installed again even if this machine has it.
+// withUserPackage adds the package that creates the program's user or directories. It must be installed again even if this machine has it.
 func withUserPackage(name string) []string {
-	if name == "redis-server" {
+	switch name {
+	case "redis-server":
 		return []string{name, "redis-tools"}
+	case "nginx":
+		return []string{name, "nginx-common"}
 	}
 	return []string{name}
 }
