@@ -149,8 +149,8 @@ func explainSched(prio int, err error) error {
 		return fmt.Errorf("cannot enable real-time scheduling (SCHED_RR %d): %w", prio, err)
 	}
 	if hasCap(unix.CAP_SYS_NICE) {
-		return fmt.Errorf("real-time scheduling (SCHED_RR %d) was denied despite CAP_SYS_NICE, because the process's cpu cgroup has no real-time budget (CONFIG_RT_GROUP_SCHED); "+
-			"move the process to the root cpu cgroup, or set cpu.rt_runtime_us for its cgroup: %w", prio, err)
+		return fmt.Errorf("real-time scheduling (SCHED_RR %d) was denied despite CAP_SYS_NICE; check for RestrictRealtime=yes in the unit, "+
+			"an unprivileged container, or a cpu cgroup without a real-time budget (cpu.rt_runtime_us with CONFIG_RT_GROUP_SCHED): %w", prio, err)
 	}
 	return fmt.Errorf("real-time scheduling (SCHED_RR %d) was denied; run as root, or set LimitRTPRIO=%d or AmbientCapabilities=CAP_SYS_NICE in the unit: %w", prio, prio, err)
 }
