@@ -125,16 +125,7 @@ func TestARewindThatFailsAfterAFailover(t *testing.T) {
 		t.Fatalf("the rewind has ended: %v", <-ended)
 	}
 	p.must(p.host(nodeA).Die(p.ctx))
-	flip := func() {
-		f, err := os.OpenFile(patch, os.O_RDWR, 0)
-		p.must(err)
-		defer f.Close()
-		var b [1]byte
-		f.ReadAt(b[:], 1<<20)
-		_, err = f.WriteAt([]byte{^b[0]}, 1<<20)
-		p.must(err)
-	}
-	flip()
+	flipBit(t, patch, 1<<20)
 	_, err = p.runScript(p.ctx, nodeB, sum)
 	p.check(err != nil && strings.Contains(err.Error(), "busy"), "a read on the standby: %v", err)
 	_, err = p.command(p.ctx, nodeB, "resume", ledgerName)
@@ -142,7 +133,7 @@ func TestARewindThatFailsAfterAFailover(t *testing.T) {
 	p.refusal(nil, <-ended)(api.ExitFailed, "the patch file is damaged")
 	p.alarmed(nodeB, "rewind-failed", time.Minute)
 
-	flip()
+	flipBit(t, patch, 1<<20)
 	p.must(p.await(p.ctx, ledgerName, "active", 2*time.Minute))
 	p.check(p.script(nodeB, sum) == good, "b does not have the restore point")
 	p.check(strings.Contains(p.script(nodeB, "ip -o addr"), ledgerVIP), "b does not have the virtual IP")

@@ -134,15 +134,7 @@ func TestCopiesAreVerifiedMendedAndGivenBack(t *testing.T) {
 	s.check(strings.Contains(string(out), "identical to the active node") || strings.Contains(string(out), "no differences in the rest"), "verify says %s", out)
 	s.refused(s.active, 3, "is the active", "volume", "verify", volume, "--node", s.active)
 
-	blob := s.backing(standby) + "/tree/papers/blob"
-	f, err := os.OpenFile(blob, os.O_RDWR, 0)
-	s.must(err)
-	// Like a fault of the disk, a store through a mapping raises no event. The replica would notice a write at once.
-	content, err := unix.Mmap(int(f.Fd()), 0, 3_000_000, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
-	s.must(err)
-	content[2_000_000] ^= 1
-	s.must(unix.Munmap(content))
-	s.must(f.Close())
+	flipBit(t, s.backing(standby)+"/tree/papers/blob", 2_000_000)
 	s.until("the scrub finds it", 30*time.Second, func() bool {
 		st, err := s.status(s.ctx, standby)
 		return err == nil && strings.Contains(st.alarm("copies-differ"), "papers/blob")
@@ -199,4 +191,16 @@ func TestCopiesAreVerifiedMendedAndGivenBack(t *testing.T) {
 	have, err := s.entries(nodeB)
 	s.must(err)
 	s.check(len(have) > len(entries) && have[len(entries)] == "more" && slices.Equal(have[:len(entries)], entries), "%d entries of before, and now %d", len(entries), len(have))
+}
+
+// flipBit damages a file of a replica as a disk would. It uses a mapping, because the replica would notice a write and resync.
+func flipBit(t *testing.T, path string, offset int) {
+	t.Helper()
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	must(t, err)
+	defer f.Close()
+	content, err := unix.Mmap(int(f.Fd()), 0, offset+1, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	must(t, err)
+	content[offset] ^= 1
+	must(t, unix.Munmap(content))
 }
