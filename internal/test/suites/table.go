@@ -143,7 +143,7 @@ var table = []entry{
 	{suite, "simulate", "10 min", "hanode simulate, compared with real faults", "", []step{
 		{env: "HANODE_SIMULATE=${RUNS:-21} HANODE_SIMULATE_PROFILE=$PROFILE", packages: lab,
 			run: "^TestSimulatePredicts/$SITUATIONS", timeout: "1h", flags: serial}}},
-	{suite, "forecast", "10 min", "Switchover forecasts, compared with the outages of real programs", debian, []step{
+	{suite, "forecast", "10 min", "Switchover forecasts, compared with the outages of real programs", debian + ", an idle machine", []step{
 		{env: debs + "HANODE_FORECAST=${PROGRAMS:-all}", packages: lab, run: "TestForecastsOfRealPrograms", timeout: "1h"}}},
 	{suite, "claims", "2 h", "Random faults in simulated time, acting on what the status claims", "", []step{
 		{packages: sim, run: "^TestEveryClaimComesTrue$", timeout: "3h", flags: "-cpu 1 -claims.seed ${SEED:-1} -claims.states ${STATES:-100000}"},
