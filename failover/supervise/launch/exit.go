@@ -52,6 +52,15 @@ func (r *Running) Signal(sig syscall.Signal) error {
 	return r.process.Signal(sig)
 }
 
+// killProcessGroup kills the program and its process group. After Wait it does nothing, because another group may have received the ID.
+func (r *Running) killProcessGroup() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.exited {
+		_ = unix.Kill(-r.Pid, unix.SIGKILL)
+	}
+}
+
 // Wait waits for the end of the program, and reaps it. It must be called only once. os.Process.Wait is not safe in a real-time process: see rt.Reap.
 func (r *Running) Wait() (*Exit, error) {
 	err := error(unix.EINTR)

@@ -24,7 +24,7 @@ import (
 
 // Result is what a short command left.
 type Result struct {
-	Output []byte // the first bytes of stdout and stderr together
+	Output []byte // the first bytes of stdout, and of stderr unless Program.Stderr is set
 	Code   int    // exit status; -1: ended by a signal
 	Unborn bool   // killed before its first instruction: it was frozen, or was born where others had been killed (see internal/base/cgroup)
 	Took   time.Duration
@@ -76,14 +76,14 @@ func Run(ctx context.Context, p Program) (Result, error) {
 		return Result{}, fmt.Errorf("cannot run %s: %w", p.Argv, err)
 	}
 	defer out.Close()
-	p.Stdout, p.Stderr = outW, outW
+	p.Stdout, p.Stderr = outW, cmp.Or(p.Stderr, outW)
 	r, err := Start(p)
 	outW.Close()
 	if err != nil {
 		return Result{}, err
 	}
 	kill := func() {
-		unix.Kill(-r.Pid, unix.SIGKILL) // not reaped yet, so the number is still its own
+		r.killProcessGroup()
 		if p.Cgroup != nil {
 			p.Cgroup.Kill()
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"testing"
 	"time"
@@ -59,6 +60,26 @@ func TestAProgramThatHasExitedCannotBeSignaled(t *testing.T) {
 	must(t, errors.Join(r.Exec(tier.Hang), errorOf(r.Wait())))
 	if err := r.Signal(0); !errors.Is(err, os.ErrProcessDone) {
 		t.Errorf("got %v", err)
+	}
+}
+
+// The background process stands for a stranger whose group has received the ID of the reaped program.
+func TestTheProcessGroupOfAReapedProgramIsNotKilled(t *testing.T) {
+	request, requestW, err := os.Pipe()
+	must(t, err)
+	reply, replyW, err := os.Pipe()
+	must(t, err)
+	defer reply.Close()
+	p := program("sh", "-c", "cat <&3 &")
+	p.Files, p.Stdout = []*os.File{request}, replyW
+	r, err := Start(p)
+	must(t, errors.Join(err, request.Close(), replyW.Close()))
+	must(t, errors.Join(r.Exec(tier.Hang), errorOf(r.Wait())))
+	r.killProcessGroup()
+	fmt.Fprint(requestW, "alive")
+	must(t, requestW.Close())
+	if got, err := io.ReadAll(reply); string(got) != "alive" {
+		t.Errorf("got %q, %v", got, err)
 	}
 }
 
