@@ -43,7 +43,7 @@ func versionOf(ctx context.Context, path string) string {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	// os/exec would pass the daemon's real-time priority on to the program.
-	r, err := launch.Run(ctx, launch.Program{Argv: []string{path, "version", "--json", "--socket", os.DevNull}}) // no daemon is to answer
+	r, err := launch.Run(ctx, launch.Program{Argv: []string{path, "version", "--json", "--socket", os.DevNull}, Stderr: os.Stderr}) // no daemon is to answer
 	var v struct{ Command api.Version }
 	if err != nil || r.Code != 0 || json.Unmarshal(r.Output, &v) != nil {
 		return ""

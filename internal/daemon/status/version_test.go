@@ -53,6 +53,7 @@ func TestVersionReportsAnUpgradeThatAwaitsARestart(t *testing.T) {
 		{`echo '{"command": {"version": "1.1"}}'`, "1.1"},
 		{`echo '{"command": {"version": "1.0"}}'`, ""},
 		{`echo '{"command": {"version": "1.1"}}'; exit 1`, ""},
+		{`echo 'a warning' >&2; echo '{"command": {"version": "1.1"}}'`, "1.1"},
 		{`echo nonsense`, ""},
 		{`printf '{"command": {"version": "policy %s"}}' $(cut -d' ' -f41 /proc/self/stat)`, "policy 0"}, // SCHED_OTHER
 	} {
