@@ -168,7 +168,7 @@ var table = []entry{
 	{suite, "compose", "5 min", "The example compose with Debian's Docker, under faults, a rewind and a drill", containers, []step{
 		{env: "HANODE_MACHINES=1 HANODE_MACHINE_EXAMPLES=1", packages: machine, run: "^TestExampleCompose$", timeout: "30m"}}},
 	{suite, "agents", "10 min", "Debian's OCF agents; AGENTS takes their names, metadata, checks and faulty",
-		debian + ", loop devices, resource-agents, apache2, mariadb-server, postgresql-15, rpcbind, monitoring-plugins-basic",
+		debian + ", loop devices, kmod, resource-agents, apache2, mariadb-server, postgresql-15, rpcbind, monitoring-plugins-basic",
 		[]step{
 			{env: "HANODE_AGENTS=all", packages: "./failover/agent", run: "AgainstMariaDB", timeout: "10m"},
 			{env: debs + "HANODE_AGENTS=${AGENTS:-all}", packages: lab, timeout: "1h",
