@@ -22,6 +22,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"runtime"
 	"strconv"
@@ -261,9 +262,20 @@ func setgroupsDenied() bool {
 	return err == nil && strings.TrimSpace(string(b)) == "deny"
 }
 
+// catchIgnoredSignals keeps programs from inheriting an ignored signal, for example from nohup: exec resets only signals that have a handler.
+// The Go runtime installs one for all other signals that are used to stop or reload a program.
+func catchIgnoredSignals() {
+	for _, s := range []os.Signal{unix.SIGHUP, unix.SIGINT} {
+		if signal.Ignored(s) {
+			signal.Notify(make(chan os.Signal, 1), s)
+		}
+	}
+}
+
 // Child is the exec step: args are the arguments after Subcommand. It returns only if the program could not be started;
 // the error has then been told to the daemon, and the caller exits with status 127.
 func Child(args []string) error {
+	catchIgnoredSignals()
 	if len(args) == 1 && args[0] == stay {
 		return runNursery()
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"os/signal"
 	"runtime"
 	"strings"
 	"testing"
@@ -123,6 +124,24 @@ func TestAProgramGetsOnlyItsOwnDescriptorsAndItsOwnSession(t *testing.T) {
 		p.Cgroup, p.Input, p.FilesMax = sub(t, g, "p"), []byte("hello\n"), 123
 		if r, err := Run(t.Context(), p); err != nil || r.Code != 0 || string(r.Output) != "hello 0 123\n" {
 			t.Errorf("got %q, status %d, %v", r.Output, r.Code, err)
+		}
+	})
+}
+
+// A daemon that was started with nohup ignores SIGHUP. A shell cannot trap a signal that it has inherited as ignored.
+func TestAProgramDoesNotInheritIgnoredSignals(t *testing.T) {
+	signals := []os.Signal{unix.SIGHUP, unix.SIGINT, unix.SIGTERM, unix.SIGPIPE}
+	signal.Ignore(signals...)
+	defer func() { // Reset alone would leave them ignored
+		signal.Notify(make(chan os.Signal, 1), signals...)
+		signal.Reset(signals...)
+	}()
+	bothWays(t, func(t *testing.T) {
+		for _, s := range signals {
+			r, err := Run(t.Context(), program("sh", "-c", fmt.Sprintf("kill -%d $$", s)))
+			if err != nil || r.Code != -1 {
+				t.Errorf("the program survived %q: status %d, %v", s, r.Code, err)
+			}
 		}
 	})
 }
