@@ -67,11 +67,11 @@ func RunChild(command string) int {
 	return 0
 }
 
-// surviveSignals catches SIGTERM instead of ignoring it. Children inherit an ignored signal, and would lose one that arrives before they
-// have installed a handler.
+// surviveSignals catches the signals that stop a program instead of ignoring them. Children inherit an ignored signal, and would lose one
+// that arrives before they have installed a handler. They do inherit the ignored SIGPIPE, as under systemd.
 func surviveSignals() {
-	signal.Ignore(syscall.SIGINT, syscall.SIGHUP, syscall.SIGPIPE)
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM)
+	signal.Ignore(syscall.SIGPIPE)
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
 }
 
 // childConn is the socket that the lab left at descriptor 3.

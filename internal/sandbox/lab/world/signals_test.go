@@ -6,10 +6,12 @@ import (
 	"testing"
 )
 
-func TestTheProgramsOfAHostDoNotIgnoreSIGTERM(t *testing.T) {
+func TestTheProgramsOfAHostDoNotIgnoreStopSignals(t *testing.T) {
 	surviveSignals()
 	defer signal.Reset()
-	if exec.Command("/bin/sh", "-c", "kill $$").Run() == nil {
-		t.Error("the signal was lost")
+	for _, name := range []string{"TERM", "INT", "HUP"} {
+		if exec.Command("/bin/sh", "-c", "kill -"+name+" $$").Run() == nil {
+			t.Errorf("SIG%s was lost", name)
+		}
 	}
 }
