@@ -192,7 +192,7 @@ var table = []entry{
 	// Consoles
 	{suite, "terminal", "4 min", "The terminal console against real daemons", "tmux", []step{
 		{env: "HANODE_TERMINAL=1", packages: lab, run: "^TestTerminalConsole", timeout: "30m", flags: serial}}},
-	{suite, "incidents", "10 min", "The headline, incident and notification of each fault", "chromium, tmux", []step{
+	{suite, "incidents", "10 min", "The headline, incident and notification of each fault", "chromium, tmux, an idle machine", []step{
 		{env: "HANODE_TERMINAL=1 HANODE_INCIDENTS=${SERVICES:-1,500}", packages: lab, run: "^TestIncident",
 			timeout: "1h", flags: serial}}},
 	{suite, "shots", "12 min", "Screenshots, accessibility and speed of the web console", "chromium, npm", []step{
