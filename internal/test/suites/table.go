@@ -195,7 +195,7 @@ var table = []entry{
 	{suite, "incidents", "10 min", "The headline, incident and notification of each fault", "chromium, tmux, an idle machine", []step{
 		{env: "HANODE_TERMINAL=1 HANODE_INCIDENTS=${SERVICES:-1,500}", packages: lab, run: "^TestIncident",
 			timeout: "1h", flags: serial}}},
-	{suite, "shots", "12 min", "Screenshots, accessibility and speed of the web console", "chromium, npm", []step{
+	{suite, "shots", "12 min", "Screenshots, accessibility and speed of the web console", "chromium, npm, an idle machine", []step{
 		{shell: `$MAKE "$AXE"; mkdir -p "${SHOTS:-shots}"`},
 		{env: `HANODE_SHOTS=$(abs "${SHOTS:-shots}") HANODE_AXE=$AXE`, timeout: "1h", flags: serial,
 			packages: "./internal/test/browser ./internal/admin/web " + lab, run: "^Test(Shots|EachScreenOfTheManual|Console)"}}},
