@@ -54,6 +54,15 @@ const valueCacheLost = "cache_lost"
 // Members of feature level 5 read it.
 func (d *Decision) NoteCacheLost() { d.Values[valueCacheLost] = "true" }
 
+const valueNodeFault = "node_fault"
+
+// NoteNodeFault records that a switchover was caused by the node that the service left. It follows NoteGrant.
+func (d *Decision) NoteNodeFault() { d.Values[valueNodeFault] = "true" }
+
+// NodeFault reports whether a switchover rolled back a move to the node that the service left, or that node was overloaded.
+// A leader of an earlier release does not record it.
+func (d *Decision) NodeFault() bool { return d.Values[valueNodeFault] != "" }
+
 // Cause returns the cause of a grant. It is empty for other decisions, and for those of older releases.
 func (d *Decision) Cause() Cause { return Cause(d.Values[valueCause]) }
 

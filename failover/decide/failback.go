@@ -29,7 +29,7 @@ func (c *Core) postponeFailback(v *service, heard map[cluster.MemberNo]time.Dura
 	}
 }
 
-// failedFailbacks counts the latest failbacks of a service that have failed in a row, and returns when the last one did.
+// failedFailbacks counts the latest failbacks to the preferred node that have failed in a row, and returns when the last one did.
 func failedFailbacks(log []state.Decision, spec *cluster.ServiceSpec) (n int, at int64) {
 	var back *state.Decision
 	for i := range slices.Backward(log) {
@@ -37,18 +37,30 @@ func failedFailbacks(log []state.Decision, spec *cluster.ServiceSpec) (n int, at
 		case d.Service != spec.Name:
 		case d.Kind == "clear":
 			return n, at
+		case d.Kind == "stop" && d.OrderedBy == "policy" && d.From == spec.Nodes[0]: // by on_failure
+			back = d
 		case d.EpochTo <= d.EpochFrom || d.From == d.To:
 		case back == nil:
 			back = d
+		case d.Kind != "failback" || d.To != spec.Nodes[0] || !failbackFailed(d, back, spec):
+			return n, at
 		default:
-			rolledBack := back.Kind == "switchover" && back.OrderedBy == d.OrderedBy && (d.ReadyMs == 0 || d.OrderedBy == "policy")
-			gaveUp := back.Cause() == state.CauseGaveUp && (d.ReadyMs == 0 || back.At-d.At-d.ReadyMs < failbackProven.Milliseconds())
-			gaveUp = gaveUp && len(spec.Requires) == 0 // it may have followed a required service: see limitToRequired
-			if d.Kind != "failback" || !rolledBack && !gaveUp {
-				return n, at
-			}
 			n, at, back = n+1, max(at, back.At), nil
 		}
 	}
 	return n, at
+}
+
+// failbackFailed reports whether next, the move or stop that followed a failback, is evidence against the preferred node.
+func failbackFailed(failback, next *state.Decision, spec *cluster.ServiceSpec) bool {
+	early := failback.ReadyMs == 0 || next.At-failback.At-failback.ReadyMs < failbackProven.Milliseconds()
+	switch next.Kind {
+	case "switchover":
+		return next.NodeFault()
+	case "stop":
+		return early
+	case "failover": // with requires, it may have followed a required service: see limitToRequired
+		return early && next.Cause() == state.CauseGaveUp && len(spec.Requires) == 0
+	}
+	return false
 }

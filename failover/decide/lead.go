@@ -323,6 +323,9 @@ func (c *Core) grant(v *service, m *move) {
 		if dec.Reason = r.Reason; r.MissingPage && dec.From != dec.To {
 			dec.NoteMissingPage()
 		}
+		if r.NodeFault {
+			dec.NoteNodeFault()
+		}
 		if f := c.facts(v).Follows; f != nil && dec.From != dec.To {
 			dec.Reason = f.Reason
 			if c.applyThatJoined(s, c.st.ServiceByName(f.Service)) != nil {

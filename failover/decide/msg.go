@@ -142,6 +142,7 @@ type Release struct {
 
 	MissingPage bool `pb:"11"` // see Health
 	Behind      bool `pb:"12"` // see Drained
+	NodeFault   bool `pb:"13"` // see state.Decision.NodeFault
 }
 
 // Granted tells at once what the log will tell a little later.
@@ -437,11 +438,14 @@ type Order struct {
 	What    string // switchover, failover, failback
 	By      string
 	Reason  string
-	at      cluster.Instant
-	to      cluster.MemberNo
-	flush   flushState
-	behind  bool        // see Drained
-	failed  FailedStart // when the move began; the service may become ready while its hooks run
+
+	NodeFault bool // see state.Decision.NodeFault
+
+	at     cluster.Instant
+	to     cluster.MemberNo
+	flush  flushState
+	behind bool        // see Drained
+	failed FailedStart // when the move began; the service may become ready while its hooks run
 
 	stickyAt cluster.Instant // when the service was last seen to be sticky during the move; 0: never
 }

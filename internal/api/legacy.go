@@ -99,6 +99,24 @@ func RevertedMove(kind, reason string) string {
 	return ""
 }
 
+// ShutdownReason is the reason of a handover at shutdown. Members of other releases compare this text.
+func ShutdownReason(node string) string { return "the daemon on " + node + " is shutting down" }
+
+// IsShutdownReason also recognizes the wording of feature levels 3 and 4.
+func IsShutdownReason(node, reason string) bool {
+	return reason == ShutdownReason(node) || reason == "hanode on "+node+" is being stopped"
+}
+
+// OverloadReason is the reason of a handover by a node that keeps missing its timers, or whose state disk has stalled.
+func OverloadReason(node, symptom string) string {
+	return node + " reported itself unhealthy: " + symptom
+}
+
+// IsOverloadReason also recognizes the wording of feature levels 3 and 4.
+func IsOverloadReason(node, reason string) bool {
+	return strings.HasPrefix(reason, OverloadReason(node, "")) || strings.HasPrefix(reason, node+" accuses itself: ")
+}
+
 // FollowsRecovery reports whether a decision is the first start after recover or restore.
 func (d *Decision) FollowsRecovery() bool {
 	return strings.HasSuffix(d.Sentence, "recovered or restored the cluster")

@@ -32,7 +32,8 @@ func (m *Mover) Switchover(ctx context.Context, s Switchover, to string, p api.P
 	if s.Fenced {
 		m.recordRequest(ctx, s, to)
 	}
-	done, err := m.env.Move(ctx, &decide.Order{Service: s.Service, To: to, What: s.Kind, By: r.Who, Reason: r.Reason})
+	done, err := m.env.Move(ctx, &decide.Order{Service: s.Service, To: to, What: s.Kind, By: r.Who, Reason: r.Reason,
+		NodeFault: api.RevertedMove(s.Kind, r.Reason) != ""})
 	if err != nil {
 		return nil, err
 	}

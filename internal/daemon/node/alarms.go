@@ -156,7 +156,7 @@ func unplanned(d *state.Decision) bool {
 	case d.OrderedBy != "policy" || d.From == api.NoMember || d.From == d.To, d.Kind == "start": // a recreated service starts "from" its last node
 		return false
 	case d.Kind == "switchover": // a node that is overloaded also switches over, and that is a fault
-		return d.Reason != shutdownReason(d.From)
+		return !api.IsShutdownReason(d.From, d.Reason)
 	}
 	return d.Kind != "drain" && d.Kind != "failback"
 }

@@ -14,7 +14,7 @@ func TestOnlyAFaultRaisesTheAlarmFailedOver(t *testing.T) {
 	}{
 		{"failover", "policy", "", true},
 		{"switchover", "policy", "the daemon keeps missing its timers", true},
-		{"switchover", "policy", shutdownReason("a"), false},
+		{"switchover", "policy", api.ShutdownReason("a"), false},
 		{"drain", "policy", "a is drained", false},
 		{"failback", "policy", "", false},
 		{"start", "policy", "", false},

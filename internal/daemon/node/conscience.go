@@ -10,6 +10,7 @@ import (
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/plan"
+	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/base/human"
 	"github.com/hanode/hanode/internal/base/rt"
 	"github.com/hanode/hanode/internal/daemon/member"
@@ -180,8 +181,8 @@ func (n *Node) giveAway(ctx context.Context, no cluster.ServiceNo, epoch uint64,
 	ctx, cancel := context.WithTimeout(ctx, handOverTime)
 	defer cancel()
 	note, _ := n.conscience.note()
-	why := n.dir.Identity.Name + " reported itself unhealthy: " + note
-	if _, err := n.orders.give(ctx, n.m, &decide.Order{Service: no, To: to.name, What: "switchover", By: "policy", Reason: why}); err != nil {
+	why := api.OverloadReason(n.dir.Identity.Name, note)
+	if _, err := n.orders.give(ctx, n.m, &decide.Order{Service: no, To: to.name, What: "switchover", By: "policy", Reason: why, NodeFault: true}); err != nil {
 		n.log.Warn("cannot hand over the service", "service", s.Name, "to", to.name, "why", err)
 	}
 	return true

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/service"
+	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/api/incident"
 	"github.com/hanode/hanode/internal/daemon/member"
 )
@@ -72,10 +73,6 @@ func (d *departure) over(now time.Time, progress, mayRejoin bool) bool {
 	return now.Sub(d.progressAt) > followTime
 }
 
-// shutdownReason is the reason that is recorded for a handover at shutdown. A node whose release words it differently
-// raises the alarm failed-over for that handover (see unplanned).
-func shutdownReason(node string) string { return "the daemon on " + node + " is shutting down" }
-
 // giveAll tries to give away all services that are active here, all at once. It says whether any went, and why the others did not.
 func (n *Node) giveAll(ctx context.Context) (moved bool, left map[string]error) {
 	var wg sync.WaitGroup
@@ -93,7 +90,7 @@ func (n *Node) giveAll(ctx context.Context) (moved bool, left map[string]error) 
 					cancel(fmt.Errorf("no node took over within %s after the service stopped on this node", takenTime))
 				}
 			}()
-			_, err := n.orders.give(ctx, n.m, &decide.Order{Service: s.No, What: "switchover", By: "policy", Reason: shutdownReason(n.dir.Identity.Name)})
+			_, err := n.orders.give(ctx, n.m, &decide.Order{Service: s.No, What: "switchover", By: "policy", Reason: api.ShutdownReason(n.dir.Identity.Name)})
 			if cause := context.Cause(ctx); cause != nil && err != nil {
 				err = cause
 			}

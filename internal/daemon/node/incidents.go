@@ -102,7 +102,7 @@ func moveOf(st *state.State, d *state.Decision, o state.Outcome) incident.Move {
 	if spec := st.Compiled(); spec != nil {
 		m.Lost = claim.RecordedLoss(d.Lost, spec.Service(d.Service))
 	}
-	m.Shutdown = d.OrderedBy == "policy" && d.Reason == shutdownReason(d.From) && d.From != d.To
+	m.Shutdown = d.OrderedBy == "policy" && api.IsShutdownReason(d.From, d.Reason) && d.From != d.To
 	m.Requested, m.Reverts = d.OrderedBy != "policy" && d.OrderedBy != "", api.RevertedMove(d.Kind, d.Reason)
 	if m.Reason != incident.SiteLost {
 		m.Epoch = uint64(o.Epoch)
@@ -118,7 +118,7 @@ func reasonOf(d *state.Decision) incident.Reason {
 		return incident.RolledBack
 	case !unplanned(d):
 		return incident.Planned
-	case d.Kind == "switchover":
+	case d.Kind == "switchover" && api.IsOverloadReason(d.From, d.Reason):
 		return incident.NodeOverloaded
 	case d.Cause() == state.CauseGaveUp || d.Cause() == "" && api.LegacyGaveUp(d.Sentence):
 		return incident.ServiceFailed

@@ -44,9 +44,27 @@ func TestIncidentOfAFailoverHasItsMeasuredOutage(t *testing.T) {
 
 func TestIncidentReasonOfEachKindOfMove(t *testing.T) {
 	for kind, want := range map[string]incident.Reason{"site-failover": incident.SiteLost, "drain": incident.Planned,
-		"switchover": incident.NodeOverloaded, "failover": incident.NodeLost} {
+		"failover": incident.NodeLost} {
 		if got := reasonOf(&state.Decision{Kind: kind, OrderedBy: "policy", From: "a", To: "b"}); got != want {
 			t.Errorf("%s: got %v, want %v", kind, got, want)
+		}
+	}
+}
+
+// The texts are literal, because releases have stored them.
+func TestIncidentReasonOfAnAutomaticSwitchover(t *testing.T) {
+	for reason, want := range map[string]incident.Reason{
+		"a reported itself unhealthy: it is late":      incident.NodeOverloaded,
+		"a accuses itself: it is late":                 incident.NodeOverloaded,
+		"the daemon on a is shutting down":             incident.Planned,
+		"hanode on a is being stopped":                 incident.Planned,
+		"rollback of the failback":                     incident.RolledBack,
+		"users requires db, which is not healthy on a": incident.ServiceFailed,
+	} {
+		d := &state.Decision{Kind: "switchover", OrderedBy: "policy", From: "a", To: "b", Reason: reason}
+		d.NoteGrant(state.CauseGaveUp, time.Second)
+		if got := reasonOf(d); got != want {
+			t.Errorf("%s: got %v, want %v", reason, got, want)
 		}
 	}
 }

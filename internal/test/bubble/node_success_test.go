@@ -59,7 +59,8 @@ func TestARollbackSurvivesARestartOfItsDaemon(t *testing.T) {
 }
 
 func TestAFailedAutomaticFailbackReturnsAndIsNotRepeated(t *testing.T) {
-	for name, policy := range map[string]string{"rollback": manyRestarts, "failover": "on_failure { restarts = 0 }\n"} {
+	for name, policy := range map[string]string{"rollback": manyRestarts, "failover": "on_failure { restarts = 0 }\n",
+		"stop": "on_failure {\nrestarts = 0\nthen = \"stop\"\n}\n"} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Run(t, func(w *bubble.World) {
 				a, b := startCheckedDB(w, pageCheck+policy+"failback = \"automatic\"\nfailback_after = \"1s\"")
@@ -67,6 +68,9 @@ func TestAFailedAutomaticFailbackReturnsAndIsNotRepeated(t *testing.T) {
 				failWhen(w, "page", func(c bubble.Call) bool { return c.Node == "a" })
 				bubble.Do(a, api.OpUndrain, api.MemberRequest{Name: "a"})
 				time.Sleep(25 * time.Second)
+				if name == "stop" { // the rollback makes the service avoid a for 30 s
+					time.Sleep(40 * time.Second)
+				}
 				if s := b.Service("db"); !servesOn(b, "b") || s.Epoch != 4 {
 					w.Fatalf("%+v", s)
 				}
