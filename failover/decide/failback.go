@@ -37,7 +37,7 @@ func failedFailbacks(log []state.Decision, spec *cluster.ServiceSpec) (n int, at
 		case d.Service != spec.Name:
 		case d.Kind == "clear":
 			return n, at
-		case d.Kind == "stop" && d.OrderedBy == "policy" && d.From == spec.Nodes[0]: // by on_failure
+		case d.Kind == "stop" && d.OrderedBy == "policy" && d.Outcome == "done" && d.From == spec.Nodes[0]: // by on_failure
 			back = d
 		case d.EpochTo <= d.EpochFrom || d.From == d.To:
 		case back == nil:
@@ -55,8 +55,8 @@ func failedFailbacks(log []state.Decision, spec *cluster.ServiceSpec) (n int, at
 func failbackFailed(failback, next *state.Decision, spec *cluster.ServiceSpec) bool {
 	early := failback.ReadyMs == 0 || next.At-failback.At-failback.ReadyMs < failbackProven.Milliseconds()
 	switch next.Kind {
-	case "switchover":
-		return next.NodeFault()
+	case "switchover": // members of earlier releases do not record NodeFault
+		return next.NodeFault() || failback.ReadyMs == 0 && next.OrderedBy == "policy"
 	case "stop":
 		return early
 	case "failover": // with requires, it may have followed a required service: see limitToRequired

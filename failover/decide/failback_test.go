@@ -5,7 +5,32 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/cluster/state"
 )
+
+func TestWhatCountsAsAFailedFailback(t *testing.T) {
+	spec := &cluster.ServiceSpec{Name: "db", Nodes: []string{"a", "b"}}
+	for name, c := range map[string]struct {
+		readyMs           int64
+		kind, by, outcome string
+		want              int
+	}{
+		"a rollback without a mark":        {0, "switchover", "policy", "done", 1},
+		"a shutdown":                       {100, "switchover", "policy", "done", 0},
+		"an operator's switchover":         {0, "switchover", "root", "done", 0},
+		"a stop by on_failure":             {100, "stop", "policy", "done", 1},
+		"a stop that has been rolled back": {100, "stop", "policy", "restored", 0},
+	} {
+		next := state.Decision{Kind: c.kind, Service: "db", From: "a", OrderedBy: c.by, Outcome: c.outcome, At: 5000, EpochFrom: 2}
+		if c.kind != "stop" {
+			next.To, next.EpochTo = "b", 3
+		}
+		failback := state.Decision{Kind: "failback", Service: "db", From: "b", To: "a", OrderedBy: "policy", EpochFrom: 1, EpochTo: 2, ReadyMs: c.readyMs}
+		if got, _ := failedFailbacks([]state.Decision{failback, next}, spec); got != c.want {
+			t.Errorf("%s: got %d failures, want %d", name, got, c.want)
+		}
+	}
+}
 
 // The service is stopped while a failback waits for a frame from its target.
 func TestAFailbackWaitsAtMostTheKickTimeForItsTarget(t *testing.T) {
