@@ -54,14 +54,35 @@ const valueCacheLost = "cache_lost"
 // Members of feature level 5 read it.
 func (d *Decision) NoteCacheLost() { d.Values[valueCacheLost] = "true" }
 
-const valueNodeFault = "node_fault"
+// Trigger says why a node handed over a service that had not failed.
+//
+// It is separate from Cause, because members of feature level 5 take any cause but CauseGaveUp for the loss of a node.
+type Trigger string
 
-// NoteNodeFault records that a switchover was caused by the node that the service left. It follows NoteGrant.
-func (d *Decision) NoteNodeFault() { d.Values[valueNodeFault] = "true" }
+const (
+	TriggerShutdown     Trigger = "shutdown"     // its daemon was stopping
+	TriggerOverload     Trigger = "overload"     // it kept missing its timers, or its state disk had stalled
+	TriggerRollback     Trigger = "rollback"     // the planned move to it had failed
+	TriggerDisplacement Trigger = "displacement" // priority or apart gave the node to another service
+)
 
-// NodeFault reports whether a switchover rolled back a move to the node that the service left, or that node was overloaded.
-// A leader of an earlier release does not record it.
-func (d *Decision) NodeFault() bool { return d.Values[valueNodeFault] != "" }
+const valueTrigger = "trigger"
+
+// NoteTrigger records the trigger of a grant, if there is one. It follows NoteGrant.
+func (d *Decision) NoteTrigger(t Trigger) {
+	if t != "" {
+		d.Values[valueTrigger] = string(t)
+	}
+}
+
+// Trigger returns the trigger of a grant. It is empty if the old active node or the leader ran an earlier release.
+func (d *Decision) Trigger() Trigger { return Trigger(d.Values[valueTrigger]) }
+
+// ServiceFailed reports whether a decision is a failover that the active node began because the service, or one that it
+// requires, did not work there.
+func (d *Decision) ServiceFailed() bool {
+	return d.Kind == "failover" && d.Cause() == CauseGaveUp && d.Trigger() == ""
+}
 
 // Cause returns the cause of a grant. It is empty for other decisions, and for those of older releases.
 func (d *Decision) Cause() Cause { return Cause(d.Values[valueCause]) }

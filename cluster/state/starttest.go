@@ -85,7 +85,7 @@ func (s *State) NodesThatGaveUp(service string, after int64) []string {
 	var nodes []string
 	for i := range slices.Backward(s.Decisions) {
 		d := &s.Decisions[i]
-		if d.Service == service && d.At > after && d.Kind == "failover" && d.Cause() == CauseGaveUp && !slices.Contains(nodes, d.From) {
+		if d.Service == service && d.At > after && d.ServiceFailed() && !slices.Contains(nodes, d.From) {
 			nodes = append(nodes, d.From)
 		}
 	}

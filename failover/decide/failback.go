@@ -55,12 +55,13 @@ func failedFailbacks(log []state.Decision, spec *cluster.ServiceSpec) (n int, at
 func failbackFailed(failback, next *state.Decision, spec *cluster.ServiceSpec) bool {
 	early := failback.ReadyMs == 0 || next.At-failback.At-failback.ReadyMs < failbackProven.Milliseconds()
 	switch next.Kind {
-	case "switchover": // members of earlier releases do not record NodeFault
-		return next.NodeFault() || failback.ReadyMs == 0 && next.OrderedBy == "policy"
+	case "switchover": // members of earlier releases do not record the trigger
+		t := next.Trigger()
+		return t == state.TriggerRollback || t == state.TriggerOverload || t == "" && failback.ReadyMs == 0 && next.OrderedBy == "policy"
 	case "stop":
 		return early
 	case "failover": // with requires, it may have followed a required service: see limitToRequired
-		return early && next.Cause() == state.CauseGaveUp && len(spec.Requires) == 0
+		return early && next.ServiceFailed() && len(spec.Requires) == 0
 	}
 	return false
 }

@@ -13,17 +13,25 @@ func TestWhatCountsAsAFailedFailback(t *testing.T) {
 	for name, c := range map[string]struct {
 		readyMs           int64
 		kind, by, outcome string
+		trigger           state.Trigger
 		want              int
 	}{
-		"a rollback without a mark":        {0, "switchover", "policy", "done", 1},
-		"a shutdown":                       {100, "switchover", "policy", "done", 0},
-		"an operator's switchover":         {0, "switchover", "root", "done", 0},
-		"a stop by on_failure":             {100, "stop", "policy", "done", 1},
-		"a stop that has been rolled back": {100, "stop", "policy", "restored", 0},
+		"a rollback without a mark":        {0, "switchover", "policy", "done", "", 1},
+		"a shutdown without a mark":        {100, "switchover", "policy", "done", "", 0},
+		"a shutdown during the start":      {0, "switchover", "policy", "done", state.TriggerShutdown, 0},
+		"a late rollback":                  {100, "switchover", "policy", "done", state.TriggerRollback, 1},
+		"an overload":                      {100, "switchover", "policy", "done", state.TriggerOverload, 1},
+		"a failure":                        {100, "failover", "policy", "done", "", 1},
+		"a displacement":                   {100, "failover", "policy", "done", state.TriggerDisplacement, 0},
+		"an operator's switchover":         {0, "switchover", "root", "done", "", 0},
+		"a stop by on_failure":             {100, "stop", "policy", "done", "", 1},
+		"a stop that has been rolled back": {100, "stop", "policy", "restored", "", 0},
 	} {
 		next := state.Decision{Kind: c.kind, Service: "db", From: "a", OrderedBy: c.by, Outcome: c.outcome, At: 5000, EpochFrom: 2}
 		if c.kind != "stop" {
 			next.To, next.EpochTo = "b", 3
+			next.NoteGrant(state.CauseGaveUp, 0)
+			next.NoteTrigger(c.trigger)
 		}
 		failback := state.Decision{Kind: "failback", Service: "db", From: "b", To: "a", OrderedBy: "policy", EpochFrom: 1, EpochTo: 2, ReadyMs: c.readyMs}
 		if got, _ := failedFailbacks([]state.Decision{failback, next}, spec); got != c.want {

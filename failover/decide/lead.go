@@ -87,6 +87,7 @@ func (c *Core) facts(v *service) *plan.Service {
 	}
 	if r, ok := v.released[s.Lock.Epoch]; ok {
 		out.Released, out.Target, out.Kind, out.Why, out.By = true, r.To, r.What, r.Why, r.By
+		out.Displaced = r.Trigger == state.TriggerDisplacement
 		out.Follows = c.followedMove(s, out)
 	}
 	rewindFacts(s.Rewind, out)
@@ -323,9 +324,7 @@ func (c *Core) grant(v *service, m *move) {
 		if dec.Reason = r.Reason; r.MissingPage && dec.From != dec.To {
 			dec.NoteMissingPage()
 		}
-		if r.NodeFault {
-			dec.NoteNodeFault()
-		}
+		dec.NoteTrigger(r.Trigger)
 		if f := c.facts(v).Follows; f != nil && dec.From != dec.To {
 			dec.Reason = f.Reason
 			if c.applyThatJoined(s, c.st.ServiceByName(f.Service)) != nil {

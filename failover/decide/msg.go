@@ -142,7 +142,8 @@ type Release struct {
 
 	MissingPage bool `pb:"11"` // see Health
 	Behind      bool `pb:"12"` // see Drained
-	NodeFault   bool `pb:"13"` // see state.Decision.NodeFault
+
+	Trigger state.Trigger `pb:"13"`
 }
 
 // Granted tells at once what the log will tell a little later.
@@ -439,7 +440,7 @@ type Order struct {
 	By      string
 	Reason  string
 
-	NodeFault bool // see state.Decision.NodeFault
+	Trigger state.Trigger
 
 	at     cluster.Instant
 	to     cluster.MemberNo

@@ -128,7 +128,7 @@ func (c *Core) goOn(v *service) {
 		return
 	}
 	v.closing, v.closeOf, v.closedAt, v.deadline, v.lost = true, v.holder.Epoch, c.now, 0, o.at
-	v.releasing = &Release{Service: v.no, Epoch: v.holder.Epoch, Inc: c.cfg.Inc, To: o.to, What: clip(o.What, 20), By: clip(o.By, 100), NodeFault: o.NodeFault,
+	v.releasing = &Release{Service: v.no, Epoch: v.holder.Epoch, Inc: c.cfg.Inc, To: o.to, What: clip(o.What, 20), By: clip(o.By, 100), Trigger: o.Trigger,
 		MissingPage: v.missingPage, Reason: clip(o.Reason, 300), Why: clip(o.Reason, 300), Flushed: true, Behind: o.behind}
 	c.do(Close{Service: v.no, Epoch: v.holder.Epoch, Why: o.What + " requested by " + o.By, Planned: true})
 	if o.to != 0 && o.to != c.self {

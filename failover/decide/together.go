@@ -98,6 +98,9 @@ func (c *Core) giveWay(view *plan.View, v *service) bool {
 	}
 	v.clash = 0
 	o := &Order{Service: v.no, What: "stop", By: "policy", Reason: why}
+	if view.Displaced(c.facts(v)) {
+		o.Trigger = state.TriggerDisplacement
+	}
 	if to != nil {
 		o.to, o.To, o.What = to.No, to.Name, c.facts(v).GivesWayAs()
 	}

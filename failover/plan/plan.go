@@ -76,7 +76,8 @@ type Service struct {
 	Why      string                      // the releasing side's reason
 	By       string                      // who ordered it
 
-	Follows *PlannedMove // of a required service, which has caused the Release; nil: none
+	Follows   *PlannedMove // of a required service, which has caused the Release; nil: none
+	Displaced bool         // priority or apart has caused the Release
 
 	StartFailed cluster.MemberSet // nodes on which its last start failed
 	Tried       []string          // nodes that it was granted to, least recently first; empty if no start has failed
@@ -224,7 +225,7 @@ func (v *View) Decide(s *Service) Verdict {
 		}
 		return Verdict{Blocked: true, Sentence: v.asks(s)}
 	}
-	automatic := s.hasRun() && !(planned && (s.By != "policy" || s.Kind != "failover")) && !s.Approved && s.Follows == nil
+	automatic := s.hasRun() && !(planned && (s.By != "policy" || s.Kind != "failover")) && !s.Approved && s.Follows == nil && !s.Displaced
 	if s.AwaitTarget { // without Awaited, which would reserve a node that the service may not use
 		return Verdict{Sentence: "waiting for the target of the move: " + v.ExcludesTarget(s)}
 	}

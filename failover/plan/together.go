@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -191,6 +192,12 @@ func (v *View) GiveWay(s *Service) (to *Member, why string) {
 	return v.other(s.unstuck()), why
 }
 
+// Displaced reports whether a service gives way only because other services have the better claim to this node.
+func (v *View) Displaced(s *Service) bool {
+	self := v.Member(v.Self)
+	return v.lacksRequired(s, self) == "" && v.displacement(s, self) != ""
+}
+
 // FollowsAfterResync reports whether a required service has moved to a node whose replica of s can still catch up. That needs an active node.
 // It is false if a service that must be apart from s has arrived here.
 func (v *View) FollowsAfterResync(s *Service) bool {
@@ -212,8 +219,13 @@ func (s *Service) GivesWayAs() string {
 	return "failover"
 }
 
-// clash is together for a service that is active on the node: what is worth the same was there as early, and stays.
+// clash returns why a service cannot stay on its active node, or "".
 func (v *View) clash(s *Service, m *Member) string {
+	return cmp.Or(v.lacksRequired(s, m), v.displacement(s, m))
+}
+
+// lacksRequired returns why a service that is active on a node cannot use one that it requires, or "".
+func (v *View) lacksRequired(s *Service, m *Member) string {
 	for _, name := range s.Spec.Requires {
 		n := v.neighbour(name)
 		switch {
@@ -226,6 +238,11 @@ func (v *View) clash(s *Service, m *Member) string {
 			return fmt.Sprintf("%[2]s requires %[1]s, which is active on %[3]s", name, s.Name, v.name(n.Active))
 		}
 	}
+	return ""
+}
+
+// displacement returns why other services displace one that is active on a node, or "". Capacity displaces only a lower priority.
+func (v *View) displacement(s *Service, m *Member) string {
 	for i := range v.Others {
 		n := &v.Others[i]
 		if n.Name != s.Name && n.on(m) && Apart(s.Spec, n.Spec) && (n.Spec.Priority > s.Spec.Priority || n.Spec.Priority == s.Spec.Priority && n.Name < s.Name) {

@@ -18,6 +18,7 @@ const (
 	ServiceFailed                // its node handed it over because it failed there
 	SiteLost                     // it changed sites by a failover, or by a switchover that accepted data loss
 	RolledBack                   // it returned from the target of a planned move that failed
+	Displaced                    // priority or apart gave its node to another service
 )
 
 // Move is a grant in the cluster's log, or a site failover.
@@ -137,6 +138,10 @@ func (t *Tracker) causeOf(m Move, now time.Time) *record {
 	switch m.Reason {
 	case Planned:
 		return nil
+	case Displaced: // it belongs to the fault, if any, that brought the other service there
+		return t.find(func(r *record) bool {
+			return r.Digest == nil && slices.ContainsFunc(r.Services, func(o *outage) bool { return o.To == m.From && m.Zero.Sub(o.movedAt) < sameFault })
+		})
 	case RolledBack: // services that depend on each other return one after the other
 		if r := t.recent(api.CauseService, m.From, now, sameFault); r != nil && r.Reverted == m.Reverts && r.AckedBy == "" && r.Digest == nil {
 			return r

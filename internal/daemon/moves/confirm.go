@@ -254,7 +254,7 @@ func (c *Change) failedAgain(ctx context.Context, s *api.Service, atRollback *st
 	}
 	failovers := 0
 	for _, d := range c.m.state().Decisions {
-		if d.Service == s.Name && d.Kind == KindFailover && d.Cause() == state.CauseGaveUp && atRollback.Decision(d.ID) == nil {
+		if d.Service == s.Name && d.ServiceFailed() && atRollback.Decision(d.ID) == nil {
 			if failovers++; failovers > 1 { // the cause of the first may predate the rollback
 				return fmt.Sprintf("%s was not healthy on %s: %s", s.Name, d.From, d.Reason)
 			}

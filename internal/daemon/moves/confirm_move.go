@@ -64,7 +64,7 @@ func (c *Change) recordFailedStarts(ctx context.Context, starts []failedStart) {
 		return
 	}
 	for _, d := range c.m.state().Decisions { // a failover can be faster than the rollback
-		if d.ID > c.Decision && d.Kind == KindFailover && d.Cause() == state.CauseGaveUp && slices.Contains(c.services, d.Service) && c.required(d.Service) == "" {
+		if d.ID > c.Decision && d.ServiceFailed() && slices.Contains(c.services, d.Service) && c.required(d.Service) == "" {
 			starts = append(starts, failedStart{d.Service, d.From, fmt.Sprintf("%s was not healthy on %s: %s", d.Service, d.From, d.Reason)})
 		}
 	}

@@ -205,7 +205,7 @@ func (c *Change) failoverSince(v *api.Service) string {
 		if d.Kind == "apply" {
 			break
 		}
-		if d.Service == v.Name && d.Kind == "failover" && d.Cause() == state.CauseGaveUp {
+		if d.Service == v.Name && d.ServiceFailed() {
 			return fmt.Sprintf("%s was not healthy on %s. %s", v.Name, d.From, d.Sentence)
 		}
 	}

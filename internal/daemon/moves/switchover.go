@@ -32,8 +32,11 @@ func (m *Mover) Switchover(ctx context.Context, s Switchover, to string, p api.P
 	if s.Fenced {
 		m.recordRequest(ctx, s, to)
 	}
-	done, err := m.env.Move(ctx, &decide.Order{Service: s.Service, To: to, What: s.Kind, By: r.Who, Reason: r.Reason,
-		NodeFault: api.RevertedMove(s.Kind, r.Reason) != ""})
+	order := &decide.Order{Service: s.Service, To: to, What: s.Kind, By: r.Who, Reason: r.Reason}
+	if api.RevertedMove(s.Kind, r.Reason) != "" {
+		order.Trigger = state.TriggerRollback
+	}
+	done, err := m.env.Move(ctx, order)
 	if err != nil {
 		return nil, err
 	}

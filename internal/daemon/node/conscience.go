@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hanode/hanode/cluster"
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/alarm"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/plan"
@@ -182,7 +183,7 @@ func (n *Node) giveAway(ctx context.Context, no cluster.ServiceNo, epoch uint64,
 	defer cancel()
 	note, _ := n.conscience.note()
 	why := api.OverloadReason(n.dir.Identity.Name, note)
-	if _, err := n.orders.give(ctx, n.m, &decide.Order{Service: no, To: to.name, What: "switchover", By: "policy", Reason: why, NodeFault: true}); err != nil {
+	if _, err := n.orders.give(ctx, n.m, &decide.Order{Service: no, To: to.name, What: "switchover", By: "policy", Reason: why, Trigger: state.TriggerOverload}); err != nil {
 		n.log.Warn("cannot hand over the service", "service", s.Name, "to", to.name, "why", err)
 	}
 	return true

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 	"github.com/hanode/hanode/failover/service"
 	"github.com/hanode/hanode/internal/api"
@@ -90,7 +91,8 @@ func (n *Node) giveAll(ctx context.Context) (moved bool, left map[string]error) 
 					cancel(fmt.Errorf("no node took over within %s after the service stopped on this node", takenTime))
 				}
 			}()
-			_, err := n.orders.give(ctx, n.m, &decide.Order{Service: s.No, What: "switchover", By: "policy", Reason: api.ShutdownReason(n.dir.Identity.Name)})
+			_, err := n.orders.give(ctx, n.m, &decide.Order{Service: s.No, What: "switchover", By: "policy", Trigger: state.TriggerShutdown,
+				Reason: api.ShutdownReason(n.dir.Identity.Name)})
 			if cause := context.Cause(ctx); cause != nil && err != nil {
 				err = cause
 			}

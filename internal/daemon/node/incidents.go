@@ -118,6 +118,8 @@ func reasonOf(d *state.Decision) incident.Reason {
 		return incident.RolledBack
 	case !unplanned(d):
 		return incident.Planned
+	case d.Trigger() == state.TriggerDisplacement:
+		return incident.Displaced
 	case d.Kind == "switchover" && api.IsOverloadReason(d.From, d.Reason):
 		return incident.NodeOverloaded
 	case d.Cause() == state.CauseGaveUp || d.Cause() == "" && api.LegacyGaveUp(d.Sentence):

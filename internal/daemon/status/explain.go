@@ -222,6 +222,8 @@ func countsFrom(d *state.Decision) string {
 	switch {
 	case slices.ContainsFunc(d.Steps, func(s state.Step) bool { return momentKind(s) == api.MomentHeard }):
 		return "after " + d.From + " was last seen"
+	case d.Trigger() == state.TriggerDisplacement:
+		return "after it was displaced"
 	case d.Kind == "failover" && d.OrderedBy == "policy" && gaveUp(d): // a hung service has stopped serving earlier
 		return "after " + d.From + " detected the failure"
 	case (d.Kind == "failover" || d.Kind == "return") && d.From != api.NoMember && d.OrderedBy == "policy":
