@@ -262,7 +262,7 @@ func (c *Core) tendOrder(v *service) {
 			c.prepare(v)
 		case v.drained != 0 && c.now.Sub(v.drained) > unstickWait && o.What == "stop": // it must not run again, and no other node needs it
 			if c.end(v, o.Reason, false); v.releasing != nil {
-				v.releasing.What, v.releasing.By, v.releasing.Flushed = o.What, clip(o.By, 100), true
+				v.releasing.What, v.releasing.By, v.releasing.Trigger, v.releasing.Flushed = o.What, clip(o.By, 100), o.Trigger, true
 			}
 		case v.drained != 0 && c.now.Sub(v.drained) > unstickWait:
 			c.abort(v, fmt.Errorf("%s is pinned to this node, and too few members are reachable to release it", c.name(v)))

@@ -98,7 +98,7 @@ func (c *Core) giveWay(view *plan.View, v *service) bool {
 	}
 	v.clash = 0
 	o := &Order{Service: v.no, What: "stop", By: "policy", Reason: why}
-	if view.Displaced(c.facts(v)) {
+	if view.Displaced(c.facts(v)) || c.followsDisplacement(v) {
 		o.Trigger = state.TriggerDisplacement
 	}
 	if to != nil {
@@ -106,6 +106,18 @@ func (c *Core) giveWay(view *plan.View, v *service) bool {
 	}
 	c.moveAway(v, o)
 	return true
+}
+
+// followsDisplacement reports whether a service that v requires has been displaced from this node since v came here.
+func (c *Core) followsDisplacement(v *service) bool {
+	return slices.ContainsFunc(c.spec(v).Requires, func(name string) bool {
+		required := c.st.ServiceByName(name)
+		if required == nil || required.LastMove < c.rec(v).LastMove {
+			return false
+		}
+		d := c.st.Decision(required.LastMove)
+		return d != nil && d.Trigger() == state.TriggerDisplacement && d.From == c.st.MemberName(c.self)
+	})
 }
 
 // followedMove returns the planned move of a required service that has made the active node release a service, or nil.

@@ -57,20 +57,34 @@ func (v *View) together(s *Service, m *Member) string {
 		}
 	}
 	precedes := func(n *Neighbour) bool { return n.Spec.Priority >= s.Spec.Priority }
+	// It must not displace a service that it requires, or that one with precedence requires there.
+	required := v.requiredBy(s.Spec, nil)
+	if v.crowds(s, m) {
+		for i := range v.Others {
+			if n := &v.Others[i]; n.Name != s.Name && n.on(m) && precedes(n) {
+				required = v.requiredBy(n.Spec, required)
+			}
+		}
+	}
 	for i := range v.Others {
 		n := &v.Others[i]
-		if n.Name != s.Name && n.on(m) && Apart(s.Spec, n.Spec) && precedes(n) {
+		if n.Name != s.Name && n.on(m) && Apart(s.Spec, n.Spec) && (precedes(n) || slices.Contains(required, n)) {
 			return fmt.Sprintf("%s is running %s, which must not share a node with %s", m.Name, n.Name, s.Name)
 		}
 	}
-	// It must not displace a service that it requires, and so cannot displace those that outrank that one.
-	required := v.requiredBy(s.Spec, nil)
+	// The lowest priority gives way first, so it cannot displace those that outrank a required service either.
 	return v.full(s, m, func(n *Neighbour) bool {
 		return precedes(n) ||
 			slices.ContainsFunc(required, func(r *Neighbour) bool {
 				return r == n || r.on(m) && r.Spec.Load > 0 && n.Spec.Priority > r.Spec.Priority
 			})
 	})
+}
+
+// crowds reports whether a service cannot run on a node together with all that are there.
+func (v *View) crowds(s *Service, m *Member) bool {
+	return v.full(s, m, func(*Neighbour) bool { return true }) != "" ||
+		slices.ContainsFunc(v.Others, func(n Neighbour) bool { return n.Name != s.Name && n.on(m) && Apart(s.Spec, n.Spec) })
 }
 
 // requiredBy adds to all the services that one requires, directly or not.

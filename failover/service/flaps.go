@@ -54,7 +54,7 @@ func Flaps(s *state.State, svc *state.Service, held time.Duration, ready bool, g
 		}
 		tenures++
 		since, until = d.At, d.At
-		if d.Kind == "switchover" || d.Kind == "drain" || d.Kind == "failback" {
+		if d.Kind == "switchover" || d.Kind == "drain" || d.Kind == "failback" || d.Trigger() == state.TriggerDisplacement {
 			break // the service did not fail on the previous node
 		}
 		if d.OrderedBy != "policy" || !gaveUp(d) {

@@ -50,6 +50,9 @@ func (t *Tracker) Moved(m Move, now time.Time) {
 	}
 	if !r.outageOf(m.Service).isOpen() {
 		if r = t.causeOf(m, now); r == nil {
+			if m.Reason == Displaced { // its alarm must not join an earlier incident
+				k.moved = nil
+			}
 			return
 		}
 		if (m.Reason == ServiceFailed || m.Reason == RolledBack) && !k.unserved.IsZero() && k.unserved.Before(since) { // the failed restarts before the move
@@ -140,7 +143,10 @@ func (t *Tracker) causeOf(m Move, now time.Time) *record {
 		return nil
 	case Displaced: // it belongs to the fault, if any, that brought the other service there
 		return t.find(func(r *record) bool {
-			return r.Digest == nil && slices.ContainsFunc(r.Services, func(o *outage) bool { return o.To == m.From && m.Zero.Sub(o.movedAt) < sameFault })
+			return r.Digest == nil && slices.ContainsFunc(r.Services, func(o *outage) bool {
+				awaitsGrant := r.Cause == api.CauseNode && o.isOpen() && o.To == "" && m.Zero.Sub(o.Since) < sameFault
+				return awaitsGrant || o.To == m.From && m.Zero.Sub(o.movedAt) < sameFault
+			})
 		})
 	case RolledBack: // services that depend on each other return one after the other
 		if r := t.recent(api.CauseService, m.From, now, sameFault); r != nil && r.Reverted == m.Reverts && r.AckedBy == "" && r.Digest == nil {
