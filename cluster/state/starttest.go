@@ -69,6 +69,20 @@ func (s *State) FailedStarts() map[string]cluster.MemberSet {
 	return nodes
 }
 
+// WasReady reports whether the recorded decisions show that a service has become ready on some node.
+func (s *State) WasReady(service string) bool {
+	for i := range slices.Backward(s.Decisions) {
+		switch d := &s.Decisions[i]; {
+		case d.Service != service || d.EpochTo <= d.EpochFrom:
+		case d.ReadyMs > 0:
+			return true
+		case d.EpochFrom == 0: // earlier ones are of a removed service with the same name
+			return false
+		}
+	}
+	return false
+}
+
 // NodesByLastGrant returns the nodes to which the recorded decisions have granted a service, least recently first.
 func (s *State) NodesByLastGrant(service string) []string {
 	var nodes []string

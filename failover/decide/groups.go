@@ -17,7 +17,7 @@ type grouping struct {
 	dependents []*service // those that stop before it
 
 	agreement ticket.Agreement
-	seenReady bool // while it was in a group, by this run of the daemon
+	seenReady bool // by this run of the daemon while it was in a group, or according to the log
 
 	ranAt cluster.Instant // when a member last ran during the present move to the other site; 0: there is no such move
 }
@@ -76,7 +76,8 @@ func (c *Core) running(v *service) bool {
 func (c *Core) noteReadyMembers() {
 	for _, v := range c.svcs {
 		if g := c.group(v); !g.seenReady && len(g.siblings) > 0 {
-			g.seenReady, _ = c.activeReport(v)
+			ready, _ := c.activeReport(v)
+			g.seenReady = ready || c.st.WasReady(c.name(v)) // so that a restarted member agrees with the others
 		}
 	}
 }

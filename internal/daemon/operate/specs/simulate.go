@@ -35,13 +35,9 @@ func (b *Handlers) SimulationInput(_ context.Context, r api.SimulationRequest) (
 		}
 	}
 	st.Decisions, st.Events, st.Specs, st.Spec.Source, st.Operators = nil, nil, nil, nil, nil
-	// An automatic failback depends on how the earlier ones ended, and the choice of a standby on failed starts.
-	failedStarts := c.State().FailedStarts()
-	for _, d := range c.State().Decisions {
-		if sv := st.Compiled().Service(d.Service); sv != nil && (sv.Failback == "automatic" || failedStarts[sv.Name] != 0) {
-			d.Seen, d.Steps = nil, nil
-			st.Decisions = append(st.Decisions, d)
-		}
+	for _, d := range c.State().Decisions { // failbacks, the start order and the choice of a standby depend on them
+		d.Seen, d.Steps, d.WhyNot = nil, nil, nil
+		st.Decisions = append(st.Decisions, d)
 	}
 	for _, l := range b.Mesh.Links() {
 		if m := st.MemberByID(l.Peer); m != nil && l.Up && l.RTT > 0 {
