@@ -286,13 +286,26 @@ func (s *script) connect() {
 func (s *script) copyService(v *state.Service) {
 	real := s.live.service(v.Name)
 	s.behind[v.No] = s.live.behind(v)
-	for _, n := range (v.Lock.Eligible &^ s.live.summary.Unreachable &^ s.live.cutFrom(s.live.summary.Self) &^ v.Side.Excluded).List() {
+	nodes := v.Lock.Eligible.With(v.Lock.Holder.Node).Without(0) // the holder may have been removed from the node list
+	for _, n := range (nodes &^ s.live.summary.Unreachable &^ s.live.cutFrom(s.live.summary.Self) &^ v.Side.Excluded).List() {
 		s.health[onHost{int(n) - 1, v.No}] = decide.Health{Service: v.No, Ready: real.Ready.Has(n), Unhealthy: real.Unhealthy.Has(n), FenceDoubt: real.FenceDoubt.Has(n),
 			VerifyFailed: real.VerifyFailed.Has(n)}
 		s.w.hosts[n-1].volume(v.No).fs.failed = real.Unusable.Has(n)
 	}
 	if real.Active != 0 {
 		return
+	}
+	// Only a pinned node knows whether it has accepted writes alone. If it is reachable, the answer is the one with which
+	// it stays pinned. If it is unreachable, the runs differ.
+	if l, n := &v.Lock, v.Lock.Holder.Node; l.Sticky && l.Data {
+		g := &s.live.state.Group
+		alone := l.MayHold(g, lock.Holder{Node: n, Inc: g.Admission(n).Inc}) != lock.Rebooted || l.AllRebooted(g)
+		if s.live.summary.Unreachable.Has(n) {
+			alone = s.w.o.Seed%2 == 0
+		}
+		if alone {
+			s.w.hosts[n-1].volume(v.No).flag = l.Gen
+		}
 	}
 	// After a power loss, the replica with the most data is promoted. Where that is not known yet, the runs differ.
 	for _, n := range v.Lock.InSync.List() {
