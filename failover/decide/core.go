@@ -120,6 +120,7 @@ type service struct {
 	leave     string          // why it should go from here although it runs
 	outdated  string          // see plan.Active
 	clash     cluster.Instant // since when it is in the way of another service
+	failback  cluster.Instant // since when an automatic failback has been due; 0: none is
 	gaveAt    cluster.Instant
 	again     int             // how often it has begun anew here after it was given up
 	begun     cluster.Instant // when it did so last

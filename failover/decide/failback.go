@@ -1,11 +1,13 @@
 package decide
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
+	"github.com/hanode/hanode/failover/plan"
 )
 
 // failbackProven is how long a service has to stay ready on its preferred node for a failback to have succeeded.
@@ -27,6 +29,17 @@ func (c *Core) postponeFailback(v *service, heard map[cluster.MemberNo]time.Dura
 	if failures > 0 && c.wall-at < pause.Milliseconds()<<min(failures-1, 7) {
 		heard[preferred.No] = -1 // failback_after may be zero
 	}
+}
+
+// awaitsFailbackTarget reports whether a failback that is due must wait for a frame from its target, which may have failed
+// since its last heartbeat. The service keeps running meanwhile. An address for readers does not wait, because its node may be outdated.
+func (c *Core) awaitsFailbackTarget(v *service, to *plan.Member, kind string) bool {
+	due := cmp.Or(v.failback, c.now)
+	v.failback = 0
+	if kind == "failback" && c.spec(v).Readers == nil && c.peers[to.No].heard <= due {
+		v.failback = due
+	}
+	return v.failback != 0
 }
 
 // failedFailbacks counts the latest failbacks to the preferred node that have failed in a row, and returns when the last one did.

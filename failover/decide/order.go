@@ -308,6 +308,9 @@ func (c *Core) tendOrder(v *service) {
 	c.limitToRequired(v, a.Heard)
 	c.postponeFailback(v, a.Heard)
 	to, what, why := view.Leave(c.facts(v), a)
+	if c.awaitsFailbackTarget(v, to, what) {
+		to = nil
+	}
 	switch {
 	case to != nil && c.now >= v.rests:
 		c.moveAway(v, &Order{Service: v.no, to: to.No, To: to.Name, What: what, By: "policy", Reason: why})

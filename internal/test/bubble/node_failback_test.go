@@ -103,3 +103,19 @@ func TestAFailedFailbackDoesNotPostponeOneToAnotherNode(t *testing.T) {
 		awaitFailback(w, b, "db")
 	})
 }
+
+func TestAFailbackDoesNotBeginForANodeThatHasJustFailed(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a, b, _ := startDB(w, "", "")
+		b.Apply(dbSpec(failsBack, ""))
+		avoidEnds := time.Now().Add(20 * time.Second)
+		bubble.Do(b, api.OpService, api.ServiceRequest{Service: "db", Action: api.ActionAvoid, Node: "a", ForMs: api.Ms(20 * time.Second)})
+		time.Sleep(time.Until(avoidEnds) - 50*time.Millisecond)
+		epoch := b.Service("db").Epoch
+		w.Kill(a)
+		time.Sleep(5 * time.Second)
+		if s := b.Service("db"); s.Active != "b" || s.Epoch != epoch {
+			w.Errorf("db is on %q in epoch %d, want it to stay on b in epoch %d", s.Active, s.Epoch, epoch)
+		}
+	})
+}
