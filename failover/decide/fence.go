@@ -373,12 +373,18 @@ func (c *Core) fenceReadiness(m *state.Member, fencers []cluster.MemberNo) (_ st
 	return c.st.FenceReadiness(m.Name, c.st.MemberName(fencers[0]))
 }
 
+// readinessToFence says whether the node that has not cleaned up after a service can be powered off.
+func (c *Core) readinessToFence(view *plan.View, v *service) state.FenceReadiness {
+	m := c.st.Member(c.rec(v).Lock.Unclean.Node)
+	readiness, _ := c.fenceReadiness(m, c.fencers(view, v, m, 0))
+	return readiness
+}
+
 // addFenceReadiness lets the forecast of each service allow for the fencing of the others.
 func (c *Core) addFenceReadiness(view *plan.View) {
 	for i := range view.Others {
 		if n := &view.Others[i]; n.Facts != nil && n.Facts.Lock.Unclean.Node != 0 {
-			m := c.st.Member(n.Facts.Lock.Unclean.Node)
-			readiness, _ := c.fenceReadiness(m, c.fencers(view, c.find(n.Facts.No), m, 0))
+			readiness := c.readinessToFence(view, c.find(n.Facts.No))
 			n.FenceBroken, n.FenceUntested = readiness == state.FenceBroken, readiness == state.FenceUntested
 		}
 	}

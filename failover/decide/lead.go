@@ -155,7 +155,7 @@ func (c *Core) lead() {
 		c.neighbours(view)
 		for _, v := range c.inOrder() {
 			c.decide(view, v)
-			coming(view, c.name(v), v)
+			c.coming(view, v)
 		}
 		c.settle(view)
 		c.standAside(view)

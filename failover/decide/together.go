@@ -41,14 +41,17 @@ func (c *Core) neighbours(view *plan.View) {
 		if view.HolderIsUp(f) {
 			n.Active = f.Lock.Holder.Node
 		}
-		if v.move != nil {
-			n.Coming = v.move.coord.To.Node
-		} else if v.order != nil { // so that the services of a drained node do not all choose the same target
+		if v.order != nil { // so that the services of a drained node do not all choose the same target
 			n.Coming = v.order.to
 		} else {
 			n.Coming = v.data.awaited
 		}
 		view.Others = append(view.Others, n)
+	}
+	for _, v := range c.svcs {
+		if v.move != nil {
+			c.coming(view, v)
+		}
 	}
 	spec := c.st.Compiled()
 	for i := range view.Members {
@@ -173,13 +176,18 @@ func (c *Core) applyThatJoined(s, required *state.Service) *state.Decision {
 	return nil
 }
 
-// coming notes a move that has just begun, for the decisions on the others.
-func coming(view *plan.View, name string, v *service) {
-	for i := range view.Others {
-		if n := &view.Others[i]; n.Name == name && v.move != nil {
-			n.Coming = v.move.coord.To.Node
-		} else if n.Name == name && v.data.awaited != 0 {
-			n.Coming = v.data.awaited
-		}
+// coming reserves the target of a move, for the decisions on the other services. A move that waits for a broken fence device
+// reserves nothing, because it could keep them down indefinitely.
+func (c *Core) coming(view *plan.View, v *service) {
+	to := v.data.awaited
+	if v.move != nil {
+		to = v.move.coord.To.Node
 	}
+	if to == 0 || len(view.Others) == 0 {
+		return
+	}
+	if c.rec(v).Lock.AwaitsFence(to) && c.readinessToFence(view, v) == state.FenceBroken {
+		to = 0
+	}
+	view.Expect(c.name(v), to)
 }

@@ -71,6 +71,12 @@ func TestClaimsInRareStates(t *testing.T) {
 		{"the other site would force a service next to a competitor", "a b w/x", db("cold", "a", "", service("web", "async", "b a", withRemote+`apart = ["db"]`)), "slow x, kill b, ask x", "web runs on []"},
 		{"a failback displaces a group that can move", "a b w", db("cold", "b a", "load = 40\npriority = 90", service("web", "cold", "b a", withFailback+"load = 100"), service("app", "cold", "b a", "load = 40\npriority = 90\n"+requires)), "kill b, start b", "web runs on [b]"},
 		{"a pinned service fails after it has written alone", "a b w", db("volume", "a b", manual), "kill w, cut a b, heal a, break a db", "hanode failover db"},
+		{"repeated failovers change the choice of a standby", "a b c", db("cold", "a b c", ""), "break a db, fix a db, break b db, fix b db, kill c", "db active a"},
+		{"a restarted node has not seen an earlier service ready", "a b w", db("cold", "a b", manual, service("web", "cold", "a b", `after = ["db"]`)), "break a db, restart b", "DOWN until db is ready"},
+		{"a pinned node returns after it has written alone", "a b w", db("memory", "a b", ""), "kill w, cut a b, kill a, heal b, start w, start a", "db active a"},
+		{"a pinned and drained node has rebooted with its standby", "a b", db("volume", "b a", ""), "cut a b, kill b, drain a b, kill a, heal a, start a, start b, kill a", "db failed"},
+		{"a service fails on a node that it may no longer use", "a b w", db("cold", "b a", ""), "drain b a, keep a, break b db, kill w", "db failed b"},
+		{"a service that cannot be fenced does not reserve a standby", "a b c w w2", db("volume", "a b", "", service("web", "fenced", "c b", `apart = ["db"]`)), "fence a, isolate c, lead b", "automatic failover to b"},
 		{"the other site avoids a node", "a b w/x y wl", db("volume", "a b", withRemote+withSiteFailover), "avoid x", "protected"},
 	} {
 		t.Run(x.name, func(t *testing.T) {
@@ -148,6 +154,8 @@ func (k *walk) perform(s *session, words []string) {
 		m.w.candidate(m.host, true)
 	case "break":
 		m.broken[words[2]] = true
+	case "fix":
+		delete(m.broken, words[2])
 	case "wan":
 		k.d.wanDown = !k.d.wanDown
 		s.runFor(settleFor * 2)
