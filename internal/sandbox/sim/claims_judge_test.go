@@ -422,7 +422,7 @@ func (k *walk) suffer(s *session, site *datacenter, e happening) {
 	if in != nil {
 		unseen = k.d.named(in.Node).unseenFaults()
 	}
-	slow := site.slowToReconnect()
+	slow, hidden := site.slowToReconnect(), site.hasStoppedAlone()
 	e.apply()
 	k.settle(s)
 	if in == nil {
@@ -437,7 +437,7 @@ func (k *walk) suffer(s *session, site *datacenter, e happening) {
 		out, err := Play(context.Background(), in, PlayOptions{Events: e.text, Runs: runs})
 		if err != nil {
 			k.counts["simulations that were refused"]++
-			k.expect("simulate works while healthy", len(before) > 0 && api.AsError(err).Code != api.CodeFailed, err)
+			k.expect("simulate works while healthy", (len(before) > 0 || hidden) && api.AsError(err).Code != api.CodeFailed, err)
 			return
 		}
 		matches := func() bool {
@@ -487,6 +487,16 @@ func (m *machine) unseenFaults() []*machine {
 			return !m.reaches(third) && !m.w.conn(o.i, third.i) || !o.up && !m.w.conn(o.i, third.i)
 		})
 		return o.up && !m.hearsOf(o) || damaged && (excluded || !m.reaches(o)) || cut && !m.reaches(o)
+	})
+}
+
+// hasStoppedAlone reports whether a pinned service has stopped in the run of the daemon that wrote alone. Only that daemon's memory
+// explains why it stays down, so hanode simulate cannot rebuild the state.
+func (c *datacenter) hasStoppedAlone() bool {
+	st := c.script.newest()
+	return slices.ContainsFunc(st.Services, func(s state.Service) bool {
+		h := s.Lock.Holder
+		return s.Lock.Sticky && st.Group.Admission(h.Node).Inc == h.Inc && c.d.servedBy(s.Name) == nil && c.hosts[h.Node-1].volume(s.No).flag != 0
 	})
 }
 
