@@ -71,8 +71,6 @@ func Play(ctx context.Context, in *api.SimulationInput, o PlayOptions) (*api.Sim
 
 // playOnce is one run. It returns the outcome of each service.
 func playOnce(ctx context.Context, l *live, steps []step, seed uint64) (_ map[string]outcome, err error) {
-	w := newWorld(Options{Seed: seed, Drift: 100}, rand.New(rand.NewPCG(seed, 0x706c6179)))
-	s := newScript(ctx, w, l)
 	defer func() {
 		switch r := recover().(type) {
 		case nil:
@@ -85,8 +83,19 @@ func playOnce(ctx context.Context, l *live, steps []step, seed uint64) (_ map[st
 			panic(r)
 		}
 	}()
-	s.rebuild()
-	if differences := s.differences(); differences != "" {
+	// Only a pinned node that has stopped its service knows whether it has accepted writes alone. The runs differ in that,
+	// unless only one answer reproduces the status.
+	var s *script
+	var differences string
+	for _, wroteAlone := range []bool{seed%2 == 0, seed%2 != 0} {
+		s = newScript(ctx, newWorld(Options{Seed: seed, Drift: 100}, rand.New(rand.NewPCG(seed, 0x706c6179))), l)
+		s.wroteAlone = wroteAlone
+		s.rebuild()
+		if differences = s.differences(); differences == "" {
+			break
+		}
+	}
+	if differences != "" {
 		return nil, api.Refusal("simulation refused because the simulated status differs from the real one", differences,
 			"the cluster may be in the middle of a change; wait until hanode status is stable, then try again")
 	}
@@ -100,7 +109,7 @@ func playOnce(ctx context.Context, l *live, steps []step, seed uint64) (_ map[st
 	}
 	s.runFor(l.settleTime())
 	// After a full outage, the other nodes wait for the previous active node.
-	for end := w.t + int64(l.longestColdStart()); s.rebooted && s.anyDown() && w.t < end; {
+	for end := s.w.t + int64(l.longestColdStart()); s.rebooted && s.anyDown() && s.w.t < end; {
 		s.runFor(time.Second)
 	}
 	return s.outcomes(), nil

@@ -295,17 +295,8 @@ func (s *script) copyService(v *state.Service) {
 	if real.Active != 0 {
 		return
 	}
-	// Only a pinned node knows whether it has accepted writes alone. If it is reachable, the answer is the one with which
-	// it stays pinned. If it is unreachable, the runs differ.
-	if l, n := &v.Lock, v.Lock.Holder.Node; l.Sticky && l.Data {
-		g := &s.live.state.Group
-		alone := l.MayHold(g, lock.Holder{Node: n, Inc: g.Admission(n).Inc}) != lock.Rebooted || l.AllRebooted(g)
-		if s.live.summary.Unreachable.Has(n) {
-			alone = s.w.o.Seed%2 == 0
-		}
-		if alone {
-			s.w.hosts[n-1].volume(v.No).flag = l.Gen
-		}
+	if v.Lock.Sticky && v.Lock.Data && s.wroteAlone {
+		s.w.hosts[v.Lock.Holder.Node-1].volume(v.No).flag = v.Lock.Gen
 	}
 	// After a power loss, the replica with the most data is promoted. Where that is not known yet, the runs differ.
 	for _, n := range v.Lock.InSync.List() {

@@ -13,6 +13,8 @@ import (
 
 // script is the state of one run of Play. It applies the events, and follows where each service is served.
 type script struct {
+	wroteAlone bool // assumed of each pinned node whose service is down
+
 	ctx  context.Context
 	w    *world
 	live *live
