@@ -63,14 +63,33 @@ func (v *View) doubtPrerequisites(s *Service, o *Outlook) {
 	if len(s.Spec.Requires)+len(s.Spec.After) == 0 {
 		return
 	}
+	if name := v.doubtfulPrerequisite(s); name != "" {
+		o.Fate, o.Text, o.Protected = FateUnknown, "tries "+v.name(o.Next)+", if "+name+" starts", false
+		o.Reasons = append(o.Reasons, "no-standby")
+	}
+}
+
+// doubtfulPrerequisite names a service that s depends on and that may be down after a failure of the active node of s, or returns "".
+// Either its own failover may fail, or another failover displaces it and it has no other node.
+func (v *View) doubtfulPrerequisite(s *Service) string {
+	prerequisites, then := v.prerequisites(s.Spec), v.without(s.Lock.Holder.Node)
 	for _, p := range v.failoversOf(s.Lock.Holder.Node) {
-		n := &v.Others[p.service]
-		if (n.FenceUntested || n.Facts.Reports[p.to].Unhealthy) && slices.Contains(v.prerequisites(s.Spec), n.Name) {
-			o.Fate, o.Text, o.Protected = FateUnknown, "tries "+v.name(o.Next)+", if "+n.Name+" starts", false
-			o.Reasons = append(o.Reasons, "no-standby")
-			return
+		n := &then.Others[p.service]
+		if (n.FenceUntested || n.Facts.Reports[p.to].Unhealthy) && slices.Contains(prerequisites, n.Name) {
+			return n.Name
+		}
+		n.Active = p.to
+	}
+	for _, name := range prerequisites {
+		n := then.neighbour(name)
+		if n == nil || n.Facts == nil || n.Active == 0 || n.Facts.Paused {
+			continue
+		}
+		if then.displacement(n.Facts, then.Member(n.Active)) != "" && then.bestStandby(n.Facts) == nil {
+			return name
 		}
 	}
+	return ""
 }
 
 // prerequisites names the services that a service requires or starts after, directly or not.

@@ -77,6 +77,8 @@ func TestClaimsInRareStates(t *testing.T) {
 		{"a pinned and drained node has rebooted with its standby", "a b", db("volume", "b a", ""), "cut a b, kill b, drain a b, kill a, heal a, start a, start b, kill a", "db failed"},
 		{"a service fails on a node that it may no longer use", "a b w", db("cold", "b a", ""), "drain b a, keep a, break b db, kill w", "db failed b"},
 		{"a service that cannot be fenced does not reserve a standby", "a b c w w2", db("volume", "a b", "", service("web", "fenced", "c b", `apart = ["db"]`)), "fence a, isolate c, lead b", "automatic failover to b"},
+		{"a failover would displace an earlier service", "a b c", db("cold", "b", "load = 60\npriority = 90", service("web", "fenced", "c b", `after = ["db"]`), service("app", "cold", "c b", "load = 60")), "lead a", "tries b, if db starts"},
+		{"a pinned and displaced service has not written alone", "a b w", db("volume", "a b", "priority = 90", service("web", "volume", "b a", `apart = ["db"]`)), "pause a, switchover a web, kill w, restart a, resume a, cycle a", "db active"},
 		{"the other site avoids a node", "a b w/x y wl", db("volume", "a b", withRemote+withSiteFailover), "avoid x", "protected"},
 	} {
 		t.Run(x.name, func(t *testing.T) {
