@@ -313,15 +313,27 @@ func (v *View) able(s *Service, m *Member) bool {
 	return said && !r.Unhealthy && !s.Stale(m.No)
 }
 
-// carries says whether a standby would have a majority without the active: with it, the voters that are heard and from which it is not cut.
+// carries reports whether a standby could get and keep a lease without the active node. It must reach a majority of the voters,
+// and so must one of those voters, or there would be no leader.
 func (v *View) carries(standby *Member, active cluster.MemberNo) bool {
-	alive := cluster.SetOf(standby.No)
+	reached := v.reachedBy(standby, active)
+	if !v.Group.Majority(reached) {
+		return false
+	}
+	return v.Group.IsVoter(standby.No) || slices.ContainsFunc((reached&v.Group.Voters()).List(), func(n cluster.MemberNo) bool {
+		return v.Group.Majority(v.reachedBy(v.Member(n), active))
+	})
+}
+
+// reachedBy returns a member and the running members that it reaches, except for one that is lost.
+func (v *View) reachedBy(from *Member, lost cluster.MemberNo) cluster.MemberSet {
+	reached := cluster.SetOf(from.No)
 	for i := range v.Members {
-		if m := &v.Members[i]; m.No != active && m.Age < v.Timing.Kick && !standby.Cut.Has(m.No) {
-			alive = alive.With(m.No)
+		if m := &v.Members[i]; m.No != lost && m.Age < v.Timing.Kick && !from.Cut.Has(m.No) {
+			reached = reached.With(m.No)
 		}
 	}
-	return v.Group.Majority(alive)
+	return reached
 }
 
 // asks says whose word a failover of this service waits for; "": it waits for nobody's. An order (hanode failover) and an approval are one and the

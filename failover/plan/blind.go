@@ -70,7 +70,7 @@ func (v *View) doubtPrerequisites(s *Service, o *Outlook) {
 }
 
 // doubtfulPrerequisite names a service that s depends on and that may be down after a failure of the active node of s, or returns "".
-// Either its own failover may fail, or another failover displaces it and it has no other node.
+// Either its own failover may fail, or another failover displaces it while s waits for fencing, and it has no other node.
 func (v *View) doubtfulPrerequisite(s *Service) string {
 	prerequisites, then := v.prerequisites(s.Spec), v.without(s.Lock.Holder.Node)
 	for _, p := range v.failoversOf(s.Lock.Holder.Node) {
@@ -82,7 +82,7 @@ func (v *View) doubtfulPrerequisite(s *Service) string {
 	}
 	for _, name := range prerequisites {
 		n := then.neighbour(name)
-		if n == nil || n.Facts == nil || n.Active == 0 || n.Facts.Paused {
+		if s.Lock.Unclean.Node == 0 || n == nil || n.Facts == nil || n.Active == 0 || n.Facts.Paused {
 			continue
 		}
 		if then.displacement(n.Facts, then.Member(n.Active)) != "" && then.bestStandby(n.Facts) == nil {

@@ -200,10 +200,20 @@ func (v *View) GiveWay(s *Service) (to *Member, why string) {
 	if self == nil || s.Paused || s.Lock.Held || s.Spec == nil || len(v.Others) == 0 || v.Leaderless {
 		return nil, ""
 	}
-	if why = v.clash(s, self); why == "" {
+	if why = v.clash(s, self); why == "" || v.withoutArrivals().clash(s, self) == "" {
 		return nil, ""
 	}
 	return v.other(s.unstuck()), why
+}
+
+// withoutArrivals returns the view without the moves that have not been granted. Only the leader knows of them, and they may wait for long.
+func (v *View) withoutArrivals() *View {
+	now := *v
+	now.Others = slices.Clone(v.Others)
+	for i := range now.Others {
+		now.Others[i].Coming = 0
+	}
+	return &now
 }
 
 // Displaced reports whether a service gives way only because other services have the better claim to this node.

@@ -143,10 +143,7 @@ func (t *Tracker) causeOf(m Move, now time.Time) *record {
 		return nil
 	case Displaced: // it belongs to the fault, if any, that brought the other service there
 		return t.find(func(r *record) bool {
-			return r.Digest == nil && slices.ContainsFunc(r.Services, func(o *outage) bool {
-				awaitsGrant := r.Cause == api.CauseNode && o.isOpen() && o.To == "" && m.Zero.Sub(o.Since) < sameFault
-				return awaitsGrant || o.To == m.From && m.Zero.Sub(o.movedAt) < sameFault
-			})
+			return r.Digest == nil && slices.ContainsFunc(r.Services, func(o *outage) bool { return o.To == m.From && m.Zero.Sub(o.movedAt) < sameFault })
 		})
 	case RolledBack: // services that depend on each other return one after the other
 		if r := t.recent(api.CauseService, m.From, now, sameFault); r != nil && r.Reverted == m.Reverts && r.AckedBy == "" && r.Digest == nil {

@@ -79,6 +79,8 @@ func TestClaimsInRareStates(t *testing.T) {
 		{"a service that cannot be fenced does not reserve a standby", "a b c w w2", db("volume", "a b", "", service("web", "fenced", "c b", `apart = ["db"]`)), "fence a, isolate c, lead b", "automatic failover to b"},
 		{"a failover would displace an earlier service", "a b c", db("cold", "b", "load = 60\npriority = 90", service("web", "fenced", "c b", `after = ["db"]`), service("app", "cold", "c b", "load = 60")), "lead a", "tries b, if db starts"},
 		{"a pinned and displaced service has not written alone", "a b w", db("volume", "a b", "priority = 90", service("web", "volume", "b a", `apart = ["db"]`)), "pause a, switchover a web, kill w, restart a, resume a, cycle a", "db active"},
+		{"the standby has no vote, and the voters are partitioned", "a b w c", db("cold", "b c", ""), "lead b, cut a w", "DOWN until b returns"},
+		{"a displacing failover waits for fencing", "a b w", db("fenced", "a b", "", service("web", "cold", "b", "priority = 90\n"+`apart = ["db"]`)), "lead b, fence a, kill a", "web runs on [b]"},
 		{"the other site avoids a node", "a b w/x y wl", db("volume", "a b", withRemote+withSiteFailover), "avoid x", "protected"},
 	} {
 		t.Run(x.name, func(t *testing.T) {

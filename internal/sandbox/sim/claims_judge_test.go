@@ -248,11 +248,22 @@ func (k *walk) judgeNoise(c *claims) {
 	}
 	k.counts["states that are healthy"]++
 	k.eachShown(func(st *api.Status, v *api.Service) {
+		if strings.HasSuffix(v.IfActiveFails, " starts") && k.d.raceWithFencing(v.Name) {
+			return
+		}
 		k.expect("no unknown while healthy", v.Outlook != api.OutlookUnknown && v.Protection != "unknown" && st.Cluster.Protection != "unknown", st.Node, v.Name)
 		if !c.hurt[v.Name] {
 			k.expect("no DEGRADED while healthy", v.Protection == api.Protected, st.Node, v.Name, v.Note, v.Remote)
 		}
 	})
+}
+
+// raceWithFencing reports whether a fenced service starts after another, which a third may displace during the fencing.
+// The simulator's fence devices are faster than real ones, so the service survives there.
+func (d *deployment) raceWithFencing(service string) bool {
+	spec := d.sites[0].script.newest().Compiled()
+	s := spec.Service(service)
+	return s.Fence == cluster.FenceRequired && len(s.After) > 0 && len(spec.Services) > 2
 }
 
 // nextRemedy returns the remedy that any running node shows for a service, or nil.

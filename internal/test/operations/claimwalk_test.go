@@ -205,14 +205,18 @@ func (k *claimWalk) killAMember(st *api.Status) {
 	}
 }
 
-// repairAll ends all faults. The status must then have no doubt left.
-func (k *claimWalk) repairAll() {
-	k.note("repair all")
-	k.Heal()
+func (k *claimWalk) startAll() {
 	for _, m := range k.members(func(m *bubble.Machine) bool { return !m.Up() }) {
 		m.Start()
 	}
 	time.Sleep(walkSettle)
+}
+
+// repairAll ends all faults. The status must then have no doubt left.
+func (k *claimWalk) repairAll() {
+	k.note("repair all")
+	k.Heal()
+	k.startAll()
 	for _, m := range k.runningNodes() {
 		bubble.Do(m, api.OpUndrain, api.MemberRequest{Name: m.Name})
 	}
@@ -222,7 +226,7 @@ func (k *claimWalk) repairAll() {
 			_, _ = bubble.Try(k.a, api.OpResume, api.PauseRequest{Service: v.Name}) // a remedy may have done that
 		}
 	}
-	time.Sleep(walkSettle)
+	k.startAll() // a remedy may have required a node to be off
 	for _, name := range strings.Fields("db web front") {
 		_, _ = bubble.Try(k.a, api.OpService, api.ServiceRequest{Action: "clear", Service: name}) // there may be nothing to clear
 	}
