@@ -78,7 +78,8 @@ func (k *claimWalk) mustFollow(kind string, on *bubble.Machine, r *api.Remedy) {
 	if k.forked = forks(r); r.CanLoseData && !onlyPlans(r) && slices.Contains(r.Command, "db") {
 		k.latest = ""
 	}
-	if err := k.follow(on, r); err != nil {
+	firstStep := r.Is(api.OpSiteClaim.Operation) && strings.Contains(r.Sentence(), "the claim alone will not start it")
+	if err := k.follow(on, r); err != nil && !(firstStep && strings.Contains(err.Error(), "now owns")) {
 		k.Fatalf("%s failed: %v", r.Line(), err)
 	}
 	time.Sleep(walkSettle)

@@ -221,12 +221,14 @@ func (k *claimWalk) repairAll() {
 		bubble.Do(m, api.OpUndrain, api.MemberRequest{Name: m.Name})
 	}
 	for _, v := range k.a.Status().Services {
-		k.followRemedy(k.status())
+		if k.followRemedy(k.status()) {
+			k.startAll() // it may have required a node to be off
+		}
 		if !v.PausedUntil.IsZero() {
 			_, _ = bubble.Try(k.a, api.OpResume, api.PauseRequest{Service: v.Name}) // a remedy may have done that
 		}
 	}
-	k.startAll() // a remedy may have required a node to be off
+	time.Sleep(walkSettle)
 	for _, name := range strings.Fields("db web front") {
 		_, _ = bubble.Try(k.a, api.OpService, api.ServiceRequest{Action: "clear", Service: name}) // there may be nothing to clear
 	}
