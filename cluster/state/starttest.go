@@ -70,13 +70,13 @@ func (s *State) FailedStarts() map[string]cluster.MemberSet {
 }
 
 // WasReady reports whether the recorded decisions show that a service has become ready on some node.
-func (s *State) WasReady(service string) bool {
+func (s *State) WasReady(v *Service) bool {
 	for i := range slices.Backward(s.Decisions) {
 		switch d := &s.Decisions[i]; {
-		case d.Service != service || d.EpochTo <= d.EpochFrom:
+		case d.ID > v.LastMove || d.Service != v.Name || d.EpochTo <= d.EpochFrom:
 		case d.ReadyMs > 0:
 			return true
-		case d.EpochFrom == 0: // earlier ones are of a removed service with the same name
+		case d.Kind == "start": // earlier ones may be of a removed service with the same name
 			return false
 		}
 	}

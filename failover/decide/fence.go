@@ -166,10 +166,16 @@ func (c *Core) awaitsFence(v *service, g lock.Grant) bool {
 	if !waited || lost || run != v.cleanup.run {
 		v.cleanup.epoch, v.cleanup.run, v.cleanup.since = l.Epoch, run, c.now
 	}
-	if lost || c.now.Sub(v.cleanup.since) >= c.spec(v).CleanupTime() {
+	if c.needsPowerOff(v, l) {
 		c.requestFence(v, l.Epoch, l.Unclean.Node, g.To.Node, g.Promises)
 	}
 	return true
+}
+
+// needsPowerOff reports whether the node that has to clean up has been unreachable for a lease, or has exceeded its time.
+func (c *Core) needsPowerOff(v *service, l *lock.Service) bool {
+	waited := v.cleanup.since != 0 && v.cleanup.epoch == l.Epoch
+	return c.age(l.Unclean.Node) >= c.timing.TTL || waited && c.now.Sub(v.cleanup.since) >= c.spec(v).CleanupTime()
 }
 
 // fenceStep adds the end of the wait to the timeline of a move.

@@ -17,7 +17,7 @@ type grouping struct {
 	dependents []*service // those that stop before it
 
 	agreement ticket.Agreement
-	seenReady bool // by this run of the daemon while it was in a group, or according to the log
+	seenReady bool // while it was in a group, by this run of the daemon
 
 	ranAt cluster.Instant // when a member last ran during the present move to the other site; 0: there is no such move
 }
@@ -76,8 +76,7 @@ func (c *Core) running(v *service) bool {
 func (c *Core) noteReadyMembers() {
 	for _, v := range c.svcs {
 		if g := c.group(v); !g.seenReady && len(g.siblings) > 0 {
-			ready, _ := c.activeReport(v)
-			g.seenReady = ready || c.st.WasReady(c.name(v)) // so that a restarted member agrees with the others
+			g.seenReady, _ = c.activeReport(v)
 		}
 	}
 }
@@ -87,8 +86,9 @@ func (c *Core) siblings(v *service) (out []plan.Sibling) {
 	for _, o := range c.group(v).siblings {
 		s := c.rec(o)
 		ready, _ := c.activeReport(o)
+		neverReady := v.group.seenReady && !o.group.seenReady && !c.st.WasReady(s) // the log makes a restarted member agree with the others
 		out = append(out, plan.Sibling{Name: s.Name, Ticket: s.Lock.Ticket, First: c.spec(v).StartsAfter(c.spec(o)), Ready: ready && !s.Stopped, Stopped: s.Stopped,
-			Waived: s.Stopped && c.vacatedWhileRunning(c.rec(v)), NeverReady: v.group.seenReady && !o.group.seenReady})
+			Waived: s.Stopped && c.vacatedWhileRunning(c.rec(v)), NeverReady: neverReady})
 	}
 	return out
 }

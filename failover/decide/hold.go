@@ -16,7 +16,7 @@ import (
 
 // begin announces a tenure to the node; sinceZero is filled in by a Granted frame.
 func (c *Core) begin(v *service, since time.Duration) {
-	v.grant, v.tries = v.holder.Epoch, 0
+	v.grant, v.tries, v.failback = v.holder.Epoch, 0, 0
 	c.do(Begin{Service: v.no, Epoch: v.holder.Epoch, Since: since})
 	if _, began := v.holder.Tick(c.now); began {
 		c.extend(v)

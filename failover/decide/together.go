@@ -186,7 +186,7 @@ func (c *Core) coming(view *plan.View, v *service) {
 	if to == 0 || len(view.Others) == 0 {
 		return
 	}
-	if c.rec(v).Lock.AwaitsFence(to) && c.readinessToFence(view, v) == state.FenceBroken {
+	if l := &c.rec(v).Lock; l.AwaitsFence(to) && c.needsPowerOff(v, l) && c.readinessToFence(view, v) == state.FenceBroken {
 		to = 0
 	}
 	view.Expect(c.name(v), to)

@@ -81,8 +81,11 @@ func (v *View) together(s *Service, m *Member) string {
 	})
 }
 
-// crowds reports whether a service cannot run on a node together with all that are there.
+// crowds reports whether a node has a service of lower priority than s, and s cannot run together with all that are there.
 func (v *View) crowds(s *Service, m *Member) bool {
+	if !slices.ContainsFunc(v.Others, func(n Neighbour) bool { return n.on(m) && n.Spec.Priority < s.Spec.Priority }) {
+		return false
+	}
 	return v.full(s, m, func(*Neighbour) bool { return true }) != "" ||
 		slices.ContainsFunc(v.Others, func(n Neighbour) bool { return n.Name != s.Name && n.on(m) && Apart(s.Spec, n.Spec) })
 }

@@ -125,7 +125,7 @@ func (k *claimWalk) tryACommand() {
 	answer, err := k.runCommand(on, c.DryRun())
 	k.note("plan on", on.Name, c, err)
 	if err != nil {
-		if all := api.AsError(err).Remedies; len(all) > 0 {
+		if all := api.AsError(err).Remedies; len(all) > 0 && !(k.cut && all[0].Is(api.OpSiteSwitchover.Operation)) { // the active node may not reach this site
 			k.mustFollow("a refusal", on, &all[0])
 		}
 	} else if p := answer.(*api.Outcome).Plan; p != nil && p.Risk.None() && len(p.VerifiedOff) == 0 {
