@@ -78,7 +78,9 @@ func (v *View) doubtfulPrerequisite(s *Service) string {
 		if (n.FenceUntested || n.Facts.Reports[p.to].Unhealthy) && slices.Contains(prerequisites, n.Name) {
 			return n.Name
 		}
-		n.Active = p.to
+		if n.Name != s.Name { // s displaces others only after its own Grant
+			n.Active = p.to
+		}
 	}
 	for _, name := range prerequisites {
 		n := then.neighbour(name)

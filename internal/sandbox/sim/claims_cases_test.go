@@ -81,6 +81,7 @@ func TestClaimsInRareStates(t *testing.T) {
 		{"a pinned and displaced service has not written alone", "a b w", db("volume", "a b", "priority = 90", service("web", "volume", "b a", `apart = ["db"]`)), "pause a, switchover a web, kill w, restart a, resume a, cycle a", "db active"},
 		{"the standby has no vote, and the voters are partitioned", "a b w c", db("cold", "b c", ""), "lead b, cut a w", "DOWN until b returns"},
 		{"a displacing failover waits for fencing", "a b w", db("fenced", "a b", "", service("web", "cold", "b", "priority = 90\n"+`apart = ["db"]`)), "lead b, fence a, kill a", "web runs on [b]"},
+		{"a fenced service would displace its earlier service", "a b w", db("cold", "a", "load = 60\npriority = 90", service("web", "fenced", "b a", "load = 60\n"+`after = ["db"]`)), "lead w", "automatic failover to a"},
 		{"the other site avoids a node", "a b w/x y wl", db("volume", "a b", withRemote+withSiteFailover), "avoid x", "protected"},
 	} {
 		t.Run(x.name, func(t *testing.T) {

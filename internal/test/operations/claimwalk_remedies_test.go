@@ -125,7 +125,12 @@ func (k *claimWalk) tryACommand() {
 	answer, err := k.runCommand(on, c.DryRun())
 	k.note("plan on", on.Name, c, err)
 	if err != nil {
-		if all := api.AsError(err).Remedies; len(all) > 0 && !(k.cut && all[0].Is(api.OpSiteSwitchover.Operation)) { // the active node may not reach this site
+		switch all := api.AsError(err).Remedies; {
+		case len(all) == 0:
+		case all[0].Is(api.OpSiteSwitchover.Operation): // it is the safe alternative, and has its own conditions. It may fail, but must lose nothing
+			k.note("a site switchover instead", k.follow(on, &all[0]))
+			time.Sleep(walkSettle)
+		default:
 			k.mustFollow("a refusal", on, &all[0])
 		}
 	} else if p := answer.(*api.Outcome).Plan; p != nil && p.Risk.None() && len(p.VerifiedOff) == 0 {

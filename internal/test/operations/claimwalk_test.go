@@ -32,7 +32,6 @@ type claimWalk struct {
 	acted  map[string]int
 
 	nodes  string // of db at paris
-	cut    bool   // a partition has not been healed
 	forked bool   // recover has created a new cluster, which ends the walk
 }
 
@@ -142,10 +141,8 @@ func (k *claimWalk) disturb() {
 	case "damage":
 		k.damage(k.writeData, node)
 	case "partition":
-		k.cut = true
 		k.Partition([]*bubble.Machine{node}, []*bubble.Machine{other})
 	case "heal":
-		k.cut = false
 		k.Heal()
 	case "drain":
 		_, err = bubble.Try(node, api.OpDrain, api.MemberRequest{Name: node.Name})
