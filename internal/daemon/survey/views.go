@@ -121,18 +121,18 @@ func (s Views) ActiveOf(sv *snapshot.Shared) string {
 	return cmp.Or(current, isolated)
 }
 
-// CatchingUp says that a copy which the active feeds is on its way to be whole.
+// CatchingUp reports whether the active node is resynchronizing a remote replica. A held one waits for an operator.
 func (s Views) CatchingUp(sv *snapshot.Shared) bool {
 	return slices.ContainsFunc(s.Spares(sv), func(k api.SiteCopy) bool {
 		fed := s.CopyOf(sv.Active, sv.Name, k.Node)
-		return fed != nil && fed.State != "away" && (fed.State == "resync" || k.State == "resync")
+		return !k.Held && fed != nil && fed.State != "away" && (fed.State == "resync" || k.State == "resync")
 	})
 }
 
 // Advancing says that a remote replica is being copied, or is behind and receives data faster than the service writes.
 func (s Views) Advancing(sv *snapshot.Shared) bool {
 	return slices.ContainsFunc(s.Spares(sv), func(k api.SiteCopy) bool {
-		return k.State == "resync" && k.Fed || k.State == "behind" && k.LineRate > k.WriteRate
+		return k.State == "resync" && k.Fed && !k.Held || k.State == "behind" && k.LineRate > k.WriteRate
 	})
 }
 

@@ -106,3 +106,15 @@ func TestARestartAfterTheCrashOfAnotherNodeIsNoPowerLossOfAll(t *testing.T) {
 		expect(e, e.b, api.OpIncidents, api.IncidentQuery{Local: true}, "!title~All nodes")
 	})
 }
+
+func TestASiteSwitchoverDoesNotWaitForAHeldReplica(t *testing.T) {
+	scenario(t, steps{linked, shared(withVolume), replicatedToLyon}, func(e *env) {
+		e.damage(func() { write("newest")(e) }, e.a, e.b)
+		time.Sleep(15 * time.Second)
+		e.followStatus(e.a, "hanode site switchover db --to lyon --accept-loss")
+		e.awaitStatus(e.a, "alarms.code=replica-held")
+		time.Sleep(5 * time.Second)
+		_, err := e.runCommand(e.x, api.OpSiteSwitchover.Command(siteMove)) // its deadline is shorter than the wait for a stalled resync
+		e.check("the switchover back", nil, err, refused("no node at paris can take over"))
+	})
+}
