@@ -31,6 +31,9 @@ func TestWhatBothSidesWroteIsMergedAsThePageSays(t *testing.T) {
 		return string(out)
 	}
 	inVolume(old, "for f in notes draft log old shop.db; do echo common > $f; done; sync log")
+	if released != "" { // in a set of 5eec390, a file that was changed within a second before the takeover counts as a collision
+		inVolume(old, "sleep 1.1")
+	}
 	s.must(s.host(now).Die(s.ctx))
 	inVolume(old, `for f in notes log offer shop.db; do echo theirs >> $f; done; mkdir letters; mv draft letters/final; rm old
 		seq 300000 > letters/long; chown 7:8 letters/long; chmod 640 letters/long; sync log`)
