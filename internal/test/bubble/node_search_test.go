@@ -38,6 +38,8 @@ func TestAStartThatIsJustTooSlowCountsAsFailed(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		a.Crash("db")
 		wantActiveWithin(w, "c", 40*time.Second)
+		time.Sleep(10 * time.Second)
+		mentions(w, a.Service("db").ProtectionReasons, api.ReasonStartFailed)
 	})
 }
 
