@@ -132,7 +132,7 @@ func serviceBlock() *Block {
 				Level: 4, Scope: PerBlock, field: at(func(s *S) any { return &s.SiteTimeout })},
 			{Name: "approvers", Type: List, Class: Live, Example: `["alice"]`, Doc: "Users who can approve a failover. If set, each failover waits until one of them approves it.", syntax: approverSyntax,
 				Level: 3, Scope: PerBlock, valueLevel: approverLevel, field: at(func(s *S) any { return &s.Approvers })},
-			{Name: "requires", Type: List, Class: Live, Example: `["nginx"]`, Doc: "Colocation: services that must run on the same node as this service. A running service that violates a new rule is moved or stopped.", syntax: nameSyntax,
+			{Name: "requires", Type: List, Class: Live, Example: `["nginx"]`, Doc: "Colocation: services that must run on the same node as this service. It starts only where they are active, but keeps running while they are stopped or have no node. A running service that violates a new rule is moved or stopped.", syntax: nameSyntax,
 				Level: 3, Scope: PerBlock, field: at(func(s *S) any { return &s.Requires })},
 			{Name: "apart", Type: List, Class: Live, Example: `["batch"]`, Doc: "Anti-affinity: services that must not run on the same node as this service. A running service that violates a new rule is moved or stopped.", syntax: nameSyntax,
 				Level: 3, Scope: PerBlock, field: at(func(s *S) any { return &s.Apart })},

@@ -194,7 +194,7 @@ func (v *View) bestStandby(s *Service) *Member {
 const maxTrials = 256
 
 // Proposal returns a sentence that names one switchover after which a node could take the service. It is empty if a node can take the
-// service already, or if no single move helps.
+// service already, or if no single move helps without stopping a service that requires the moved one.
 func (v *View) Proposal(s *Service) string {
 	if s.Spec == nil || s.Stopped || s.Lock.Held || len(v.Others) == 0 || v.trials >= maxTrials {
 		return ""
@@ -215,7 +215,7 @@ func (v *View) Proposal(s *Service) string {
 			break
 		}
 		to := trial.bestStandby(n.Facts.unstuck())
-		if to == nil {
+		if to == nil || trial.strandsDependent(n.Facts, to) {
 			continue
 		}
 		n.Active = to.No

@@ -67,6 +67,16 @@ func TestASwitchoverIsProposedOnlyIfItHelps(t *testing.T) {
 	}
 }
 
+func TestNoSwitchoverIsProposedThatADependentCannotFollow(t *testing.T) {
+	for eligible, want := range map[cluster.MemberSet]bool{cluster.SetOf(a, w): true, cluster.SetOf(b, w): false} {
+		v, all := threeNodes(60, "c a", "b c", "c a b")
+		all[2].Spec.Load, all[2].Spec.Requires, all[2].Lock.Eligible = 0, []string{"x"}, eligible
+		if got := v.Proposal(all[1]); strings.Contains(got, "switchover x --to a") != want {
+			t.Errorf("the dependent may run on %v: got %q", eligible, got)
+		}
+	}
+}
+
 func TestTheOutlookWithThreeNodes(t *testing.T) {
 	v, all := threeNodes(0, "a b c")
 	s := all[0]

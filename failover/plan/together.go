@@ -116,13 +116,13 @@ func (v *View) requiredHere(s *Service) (chain []string) {
 	return chain
 }
 
-// strandsDependent reports whether a service that requires s, directly or not, can run on this node but could not follow s to another one.
+// strandsDependent reports whether a service that requires s, directly or not, can run on the active node of s but could not follow s to another one.
 func (v *View) strandsDependent(s *Service, to *Member) bool {
 	moving := []string{s.Name}
 	for i := 0; i < len(moving); i++ {
 		for _, n := range v.Others {
 			switch {
-			case n.Facts == nil || n.Stopped || !slices.Contains(n.Spec.Requires, moving[i]) || !v.mayRun(n.Facts, v.Member(v.Self)):
+			case n.Facts == nil || n.Stopped || !slices.Contains(n.Spec.Requires, moving[i]) || !v.mayRun(n.Facts, v.Member(s.Lock.Holder.Node)):
 			case !v.mayRun(n.Facts, to):
 				return true
 			case !slices.Contains(moving, n.Name):

@@ -36,6 +36,22 @@ func TestAnApplyThatAddsRequiresIsAPlannedMove(t *testing.T) {
 	})
 }
 
+func TestThePlanOfASwitchoverNamesADependentThatCannotFollow(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		a := w.Site("paris", "a", "b", "c")[0]
+		a.Apply(onThreeNodes(checkedDB("")) + dependent("app", `"db"`))
+		time.Sleep(10 * time.Second)
+		plan := func(to string) *api.Plan {
+			return bubble.Do(a, api.OpSwitchover, api.MoveRequest{Order: api.Order{Plan: true}, Service: "db", To: to}).Plan
+		}
+		mentions(w, plan("b"), "so it moves too", "!cannot run on")
+		mentions(w, plan("c"), "unknown, because it cannot run on c", "the move fails", "hanode service stop app")
+		bubble.Do(a, api.OpService, api.ServiceRequest{Service: "app", Action: api.ActionStop})
+		mentions(w, plan("c"), "!app")
+		bubble.Do(a, api.OpSwitchover, api.MoveRequest{Service: "db", To: "c"})
+	})
+}
+
 func TestARollingRestartIsNoIncident(t *testing.T) {
 	bubble.Run(t, func(w *bubble.World) {
 		a, b, witness := startDB(w, withVolume, "")

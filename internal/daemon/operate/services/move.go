@@ -111,7 +111,7 @@ func (b *Handlers) moveOnce(ctx context.Context, kind string, r api.MoveRequest,
 			plan.Warnings = append(plan.Warnings, "the hot standby on "+m.to.Name+" is not ready, so the outage also includes the time that it needs to start")
 		}
 		plan.Risk = b.Replicas.MoveRisk(ctx, inventory.Move{Service: r.Service, From: m.Holder.Name, To: m.to.Name})
-		b.addFollowers(plan, r.Service, m.Holder.No)
+		b.addFollowers(plan, r.Service, m.Holder.No, m.to.Name)
 		return &api.Outcome{Service: r.Service, Plan: b.Commits.Based(plan)}, nil
 	case !m.Here && r.Via != "":
 		return nil, api.Errorf(api.CodeFailed, "%s is not active on %s; see hanode status", r.Service, b.Self)
@@ -130,15 +130,20 @@ func (b *Handlers) moveOnce(ctx context.Context, kind string, r api.MoveRequest,
 }
 
 // addFollowers adds to the plan of a move the services that have to leave the node too, because of requires.
-func (b *Handlers) addFollowers(p *api.Plan, service string, from cluster.MemberNo) {
+func (b *Handlers) addFollowers(p *api.Plan, service string, from cluster.MemberNo, to string) {
 	st, moved := b.Cluster.Snapshot().State(), []string{service}
 	for i := 0; i < len(moved); i++ {
 		for _, s := range st.Services {
 			stays := s.Stopped || s.Lock.Held || s.PausedUntil > time.Now().UnixMilli() || s.Lock.Holder.Node != from
 			if spec := st.Compiled().Service(s.Name); !stays && spec != nil && slices.Contains(spec.Requires, moved[i]) && !slices.Contains(moved, s.Name) {
 				moved, p.ExpectedMs = append(moved, s.Name), api.NotKnown
-				AddOutage(p, s.Name, forecast.Of(b.History(), s.Name, forecast.Switchover))
-				p.Warnings = append(p.Warnings, s.Name+" requires "+moved[i]+", so it moves too, or stops if the target cannot run it")
+				outage, fate := forecast.Of(b.History(), s.Name, forecast.Switchover), ", so it moves too, or stops if the target cannot run it"
+				if !slices.Contains(spec.Nodes, to) {
+					outage = forecast.Forecast{Text: "unknown, because it cannot run on " + to}
+					fate = fmt.Sprintf(", but %s is not one of its nodes, so it stops and the move fails. Choose another target, or first run hanode service stop %s", to, s.Name)
+				}
+				AddOutage(p, s.Name, outage)
+				p.Warnings = append(p.Warnings, s.Name+" requires "+moved[i]+fate)
 				if p.Risk.None() && claim.ReplicatesItself(spec) {
 					p.Risk = api.RiskOf(claim.OwnData())
 				}
