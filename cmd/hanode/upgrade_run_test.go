@@ -80,7 +80,7 @@ func TestSkipVerifyLetsAnUpgradePassAFailedStartOrAPausedCheck(t *testing.T) {
 }
 
 func TestTheFailoverLimitStopsAnUpgradeOnlyIfItCanPreventAFailover(t *testing.T) {
-	const remedy = "hanode service clear db"
+	const remedy = "run hanode service clear db. If it keeps failing, stop it during the upgrade: hanode service stop db"
 	for outlook, want := range map[api.Outlook]string{api.OutlookFailover: "", api.OutlookHeld: remedy, api.OutlookUnknown: remedy} {
 		st := &api.Status{Cluster: api.Cluster{Quorum: true}, Services: api.List[api.Service]{
 			{Name: "db", State: api.StateActive, Protection: api.Degraded, ProtectionReasons: []string{api.ReasonHeld}, StandbyState: "in-sync", Outlook: outlook}}}
@@ -93,8 +93,18 @@ func TestTheFailoverLimitStopsAnUpgradeOnlyIfItCanPreventAFailover(t *testing.T)
 func TestAnUpgradeDoesNotBlameTheFailoverLimitForAFailedService(t *testing.T) {
 	st := &api.Status{Cluster: api.Cluster{Quorum: true}, Services: api.List[api.Service]{
 		{Name: "db", State: api.StateFailed, Protection: api.Down, ProtectionReasons: []string{api.ReasonHeld}, Nodes: []string{"a", "b"}}}}
-	if got := unready(st, false); got.Do != "hanode explain db" {
+	if got := unready(st, false); got.Do != "repair it (see hanode explain db), or stop it during the upgrade: hanode service stop db" {
 		t.Errorf("got %+v", got)
+	}
+}
+
+func TestAnUpgradeNamesADrainedStandby(t *testing.T) {
+	for nodes, want := range map[[2]string]string{{"a", "b"}: "hanode member undrain b", {"a", "c"}: "hanode explain db"} {
+		st := &api.Status{Cluster: api.Cluster{Quorum: true}, Members: api.List[api.Member]{{Name: "b", State: api.MemberDrained}},
+			Services: api.List[api.Service]{{Name: "db", State: api.StateActive, Protection: api.Degraded, ProtectionReasons: []string{api.ReasonNoStandby}, Nodes: nodes[:]}}}
+		if got := unready(st, false); got.Do != want {
+			t.Errorf("nodes %v: got %+v", nodes, got)
+		}
 	}
 }
 
