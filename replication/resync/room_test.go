@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -117,6 +118,38 @@ func TestATreeThatDoesNotFitIsRefusedWithBothNumbersBeforeAnythingIsWritten(t *t
 	}
 	must(t, to.Settle())
 	equal(t, from, to)
+}
+
+// beforeContent calls a function before it delivers each full message of content.
+type beforeContent struct {
+	Channel
+	call func()
+}
+
+func (c beforeContent) Recv() ([]byte, error) {
+	frame, err := c.Channel.Recv()
+	if len(frame) > dataMost {
+		c.call()
+	}
+	return frame, err
+}
+
+// The file consists only of full messages, which bypass the writers.
+func TestAFirstCopyFailsIfTheDiskFillsUpMeanwhile(t *testing.T) {
+	small := smallDisk(t, "size=80m")
+	from, to := largeFile(t, scratch(t), 2), newTree(t, small+"/b")
+	fill := sync.OnceFunc(func() {
+		if err := os.WriteFile(small+"/other", make([]byte, 81<<20), 0o600); !errors.Is(err, unix.ENOSPC) {
+			t.Errorf("the disk is not full: %v", err)
+		}
+	})
+	a, b := pipe()
+	var source sync.WaitGroup
+	source.Go(func() { Source(t.Context(), a, from, SourceOptions{Volume: 1}) })
+	_, err := Run(t.Context(), beforeContent{b, fill}, to, TargetOptions{Volume: 1, Full: true})
+	if source.Wait(); !errors.Is(err, unix.ENOSPC) {
+		t.Errorf("got %v, want the error of the full disk", err)
+	}
 }
 
 func TestAFileThatSomebodyTookOffTheDiskIsCopiedAgain(t *testing.T) {
