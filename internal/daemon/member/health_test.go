@@ -91,6 +91,23 @@ func TestALinkIsDownAfterFourHeartbeatsOfTheProfile(t *testing.T) {
 	})
 }
 
+// The replicator queries a steady database rarely, and relies on Silent to notice a failed standby sooner.
+func TestAMemberIsSilentWhileItsHeartbeatIsOverdue(t *testing.T) {
+	socketstest.Run(t, func(t *testing.T) {
+		a := single(t)
+		b := a.add("b")
+		a.apply(t, &cluster.Spec{Profile: "wan"})
+		time.Sleep(3 * time.Second)
+		expect(t, "silent while b runs", a.m.Silent(), cluster.SetOf())
+		b.stop()
+		time.Sleep(2 * time.Second)
+		expect(t, "silent after b has stopped", a.m.Silent(), cluster.SetOf(2))
+		b.start()
+		time.Sleep(3 * time.Second)
+		expect(t, "silent after b has returned", a.m.Silent(), cluster.SetOf())
+	})
+}
+
 func TestGossipDatagramsArriveUntilThePortIsClosed(t *testing.T) {
 	socketstest.Run(t, func(t *testing.T) {
 		a := idle(t).listed("b")
