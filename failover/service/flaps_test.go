@@ -32,6 +32,7 @@ func TestAServiceThatFailsWhereverItIsStartedIsDownUntilItLasts(t *testing.T) {
 		{"its node was lost, and it starts on none", []move{{0, 100, "policy"}, {60_000, 0, lost}, {63_000, 0, "policy"}, {66_000, 0, "policy"}}, time.Second, false, true},
 		{"it lasts at last", []move{{0, 100, "policy"}, {60_000, 0, "policy"}, {63_000, 0, "policy"}, {66_000, 100, "policy"}}, 6 * time.Second, true, false},
 		{"it was drained right after a failover", []move{{0, 100, "policy"}, {60_000, 100, lost}, {63_000, 0, "drain"}}, 6 * time.Second, false, false},
+		{"it was displaced, failed once, and starts slowly", []move{{0, 100, "policy"}, {60_000, 100, "displaced"}, {63_000, 0, "policy"}}, 6 * time.Second, false, false},
 		{"it serves, and the record of its start was lost", []move{{0, 100, "policy"}, {60_000, 0, "policy"}, {63_000, 0, "policy"}}, 2 * time.Minute, true, false},
 		{"it was started, handed over at a shutdown, and failed once", []move{{0, 100, "joe"}, {3000, 100, "switchover"}, {7000, 168, "policy"}}, 4 * time.Second, true, false},
 		{"the same, just before it is ready", []move{{0, 100, "joe"}, {3000, 100, "switchover"}, {8000, 0, "policy"}}, 100 * time.Millisecond, false, false},
@@ -50,6 +51,10 @@ func TestAServiceThatFailsWhereverItIsStartedIsDownUntilItLasts(t *testing.T) {
 			if m.by == "drain" || m.by == "switchover" {
 				m.by, kind = "policy", m.by
 			}
+			var trigger state.Trigger
+			if m.by == "displaced" {
+				m.by, trigger = "policy", state.TriggerDisplacement
+			}
 			if m.by == lost {
 				m.by, why, cause = "policy", "a was unreachable", state.CauseOther
 			}
@@ -57,6 +62,7 @@ func TestAServiceThatFailsWhereverItIsStartedIsDownUntilItLasts(t *testing.T) {
 				state.Decision{Service: "web", Kind: kind, To: []string{"a", "b"}[i%2], At: m.at, ReadyMs: m.ready, OrderedBy: m.by, EpochFrom: cluster.Epoch(i), EpochTo: cluster.Epoch(i + 1), Sentence: why},
 				state.Decision{Service: "web", At: m.at, Kind: "in-sync", EpochFrom: cluster.Epoch(i + 1), EpochTo: cluster.Epoch(i + 1)})
 			s.Decisions[2*i].NoteGrant(cause, time.Second)
+			s.Decisions[2*i].NoteTrigger(trigger)
 		}
 		gaveUp := func(d *state.Decision) bool { return d.Cause() == state.CauseGaveUp }
 		f, down := Flaps(s, &svc, x.held, x.ready, gaveUp)

@@ -44,6 +44,16 @@ func TestADisplacementBelongsToTheIncidentThatCausedIt(t *testing.T) {
 	})
 }
 
+func TestExplainTimesAMoveFromTheDisplacement(t *testing.T) {
+	forEachDisplacement(t, func(w *bubble.World, a, b, c *bubble.Machine) {
+		bubble.Do(a, api.OpSwitchover, api.MoveRequest{Service: "db", To: "b"})
+		time.Sleep(5 * time.Second)
+		for _, name := range []string{"x", "y"} {
+			mentions(w, bubble.Do(a, api.OpExplain, name).Decision.Zero, "after it was displaced")
+		}
+	})
+}
+
 func TestADisplacementIsNotAFailure(t *testing.T) {
 	forEachDisplacement(t, func(w *bubble.World, a, b, c *bubble.Machine) {
 		for range 4 {
