@@ -65,3 +65,28 @@ func TestAFailbackWaitsAtMostTheKickTimeForItsTarget(t *testing.T) {
 		}
 	}
 }
+
+// A frame that arrived before the tenure began does not show that the target is still up.
+func TestAFailbackWaitsForAnotherFrameInANewTenure(t *testing.T) {
+	k := serve(t)
+	k.change(func(s *cluster.Spec) { s.Services[0].Nodes, s.Services[0].Failback = []string{"b", "a"}, "automatic" })
+	k.step(Leadership{Leader: w})
+	stops := func() bool {
+		k.now = k.now.Add(lookEvery)
+		return find[Prepare](append(k.ack(w, k.lock().Epoch), k.step(Tick{})...)) != nil
+	}
+	if k.ready(); stops() {
+		t.Fatal("the failback begins as soon as it is due")
+	}
+	k.step(MadeAnew{Service: 1, Since: k.now})
+	k.now += ms
+	k.ready()
+	k.now += ms
+	if k.grant(1, a, a, w); stops() {
+		t.Fatal("the failback begins although b has sent nothing in this tenure")
+	}
+	k.now += ms
+	if k.ready(); !stops() {
+		t.Error("the failback does not begin after a frame from b")
+	}
+}
