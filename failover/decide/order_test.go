@@ -163,6 +163,24 @@ func TestAMoveThatWaitsForTheEndOfStickyIsGivenUpSoon(t *testing.T) {
 	}
 }
 
+// The leader needs the trigger to keep the next start from counting as a failure of the service.
+func TestAPinnedServiceReportsItsDisplacementIfThePinCannotBeEnded(t *testing.T) {
+	k := stuck(t)
+	k.c.moveAway(k.c.svcs[0], &Order{Service: 1, What: "stop", By: "policy", Trigger: state.TriggerDisplacement})
+	acts := k.step(Drained{Service: 1, Epoch: 1})
+	acts = append(acts, k.pass(unstickWait+time.Second, b, w)...) // the log commits nothing
+	if find[Close](acts) == nil || !k.lock().Sticky {
+		t.Fatalf("want the tenure to end while the service is pinned: %+v", acts)
+	}
+	released := sent[*Release](k.step(Shut{Service: 1, Epoch: 1}))
+	if len(released) == 0 {
+		t.Fatal("the service is not released")
+	}
+	if r := released[0]; r.What != "stop" || r.Trigger != state.TriggerDisplacement {
+		t.Errorf("got %+v, want a stop because of a displacement", r)
+	}
+}
+
 func TestAServiceThatWasMadeAnewIsGrantedToItsNodeAgainAndThatIsNoFailover(t *testing.T) {
 	k := serve(t)
 	k.ready()
