@@ -91,22 +91,28 @@ func newPowerSwitch(w *bubble.World, m *bubble.Machine) *powerSwitch {
 	return p
 }
 
+// startUnableToCleanUp runs db on a, whose cleanup fails until the returned file is removed.
+func startUnableToCleanUp(w *bubble.World, spec string) (a, b *bubble.Machine, ledger string) {
+	all := w.Site("paris", "a", "b", "w")
+	a, b = all[0], all[1]
+	a.Stop()
+	ledger = filepath.Join(a.StateDir, "residue", "db.json")
+	w.Must(os.MkdirAll(filepath.Dir(ledger), 0o700))
+	w.Must(os.WriteFile(ledger, []byte("an unreadable list of mounted disks"), 0o600))
+	a.Start()
+	awaitAlarm(w, a, alarm.CleanupFailed, "release the resources manually")
+	w.Until("a is admitted", func() bool { c := a.Status().Cluster; return c.Quorum && c.NotAdmitted == "" })
+	a.Apply(spec)
+	if awaitProtected(w, a); w.RunsOn("db") != "a" { // a has only just started
+		bubble.Do(a, api.OpSwitchover, api.MoveRequest{Service: "db", To: "a"})
+	}
+	awaitProtected(w, a)
+	return a, b, ledger
+}
+
 func TestAFailedCleanupKeepsTheServiceFromMoving(t *testing.T) {
 	bubble.Run(t, func(w *bubble.World) {
-		a := w.Site("paris", "a", "b", "w")[0]
-		a.Stop()
-		ledger := filepath.Join(a.StateDir, "residue", "db.json")
-		w.Must(os.MkdirAll(filepath.Dir(ledger), 0o700))
-		w.Must(os.WriteFile(ledger, []byte("an unreadable list of mounted disks"), 0o600))
-		a.Start()
-		awaitAlarm(w, a, alarm.CleanupFailed, "release the resources manually")
-		w.Until("a is admitted", func() bool { c := a.Status().Cluster; return c.Quorum && c.NotAdmitted == "" })
-		a.Apply(dbSpec(`fence = "required"`, fenceDevice))
-		if awaitProtected(w, a); w.RunsOn("db") != "a" { // a has only just started
-			bubble.Do(a, api.OpSwitchover, api.MoveRequest{Service: "db", To: "a"})
-		}
-		awaitProtected(w, a)
-
+		a, _, ledger := startUnableToCleanUp(w, dbSpec(`fence = "required"`, fenceDevice))
 		newPowerSwitch(w, a).broken.Store(true)
 		a.Break("db")
 		time.Sleep(30 * time.Second) // longer than two attempts to clean up
@@ -116,6 +122,35 @@ func TestAFailedCleanupKeepsTheServiceFromMoving(t *testing.T) {
 		w.Must(os.Remove(ledger))
 		awaitActive(w, "b")
 		awaitCleared(w, a, alarm.CleanupFailed)
+	})
+}
+
+// The move needs no fencing while the old node is reachable and within its cleanup time, so the broken device is irrelevant.
+func TestASwitchoverKeepsItsTargetWhileTheOldNodeCleansUp(t *testing.T) {
+	const fenced = `fence = "required"
+hook "extends-the-cleanup-time" {
+  at = "after-stop"
+  exec = ["/bin/true", "hook"]
+  timeout = "60s"
+}`
+	device := strings.Replace(fenceDevice, "}", "test_every = \"5s\"\n}\n", 1)
+	bubble.Run(t, func(w *bubble.World) {
+		a, b, ledger := startUnableToCleanUp(w, dbSpec(fenced, device))
+		a.Apply(dbSpec(fenced, device+plainService("x", "nodes = [\"b\"]\napart = [\"db\"]")))
+		bubble.Do(a, api.OpService, api.ServiceRequest{Service: "x", Action: api.ActionStop})
+		newPowerSwitch(w, a).broken.Store(true)
+		awaitAlarm(w, b, alarm.FenceTestFailed, "login denied")
+
+		go bubble.Try(a, api.OpSwitchover, api.MoveRequest{Service: "db", To: "b"})
+		awaitActive(w, "")
+		time.Sleep(time.Second)
+		go bubble.Try(a, api.OpService, api.ServiceRequest{Service: "x", Action: api.ActionStart})
+		time.Sleep(3 * time.Second)
+		if db, x := w.RunsOn("db"), w.RunsOn("x"); db+x != "" {
+			w.Fatalf("db runs on %q and x on %q, want b to stay reserved for db", db, x)
+		}
+		w.Must(os.Remove(ledger))
+		awaitActive(w, "b")
 	})
 }
 
