@@ -2,10 +2,12 @@ package bubble_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/cluster/ticket"
 	"github.com/hanode/hanode/internal/api"
 	"github.com/hanode/hanode/internal/test/bubble"
@@ -69,6 +71,43 @@ func TestAFailedGroupMoveRestoresWhatRanBefore(t *testing.T) {
 				if got, err := s.on["a"].ReadFile("$DIR/app/last"); got != "paris" {
 					w.Errorf("app has %q: %v", got, err)
 				}
+			})
+		})
+	}
+}
+
+// The log keeps only the latest decisions, so it may show that web has been ready, but not that db has.
+func TestTheStartOrderOutlastsTheDecisionsOfTheEarlierService(t *testing.T) {
+	for name, outage := range map[string]func(w *bubble.World, a, b *bubble.Machine){
+		"a failover": func(w *bubble.World, a, b *bubble.Machine) { w.Kill(b) },
+		"a power loss": func(w *bubble.World, a, b *bubble.Machine) {
+			w.Kill(w.Machines()...)
+			for _, m := range w.Machines() {
+				m.Start()
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Run(t, func(w *bubble.World) {
+				all := w.Site("paris", "a", "b", "w")
+				a, b := all[0], all[1]
+				const member = "group = \"shop\"\nnodes = [\"a\", \"b\"]\n"
+				a.Apply(dbSpec("group = \"shop\"\nfailover = \"manual\"", plainService("web", member+`after = ["db"]`)))
+				time.Sleep(3 * time.Second)
+				for slices.ContainsFunc(a.State().Decisions, func(d state.Decision) bool { return d.Service == "db" }) {
+					bubble.Do(a, api.OpService, api.ServiceRequest{Service: "web", Action: api.ActionClear})
+				}
+				bubble.Do(a, api.OpSwitchover, api.MoveRequest{Service: "web", To: "b"})
+				time.Sleep(2 * time.Second)
+				a.Break("db")
+				time.Sleep(2 * time.Second)
+				outage(w, a, b)
+				time.Sleep(15 * time.Second)
+				if db, web := w.RunsOn("db"), w.RunsOn("web"); db+web != "" {
+					w.Fatalf("db runs on %q and web on %q, want web to wait for db", db, web)
+				}
+				a.Repair("db")
+				w.Until("web starts after db", func() bool { return w.RunsOn("db") != "" && w.RunsOn("web") != "" })
 			})
 		})
 	}
