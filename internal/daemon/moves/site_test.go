@@ -298,6 +298,7 @@ func TestASiteSwitchoverWaitsOnlyForReplicasThatAdvance(t *testing.T) {
 		"losing":         {"cd", api.SiteCopy{State: "behind", LineRate: 1, WriteRate: 9}, time.Minute, "error: .*max_rate", "error: .*max_rate"},
 		"long resync":    {"cd", api.SiteCopy{State: "resync", Fed: true, LineRate: 9}, 2 * resyncStall, done, done},
 		"stalled resync": {"cd", api.SiteCopy{State: "resync"}, 2 * resyncStall, "error: .*catching up", "error: .*catching up"},
+		"held":           {"cd", api.SiteCopy{State: "resync", Fed: true, Held: true}, time.Minute, "error: .*can take over", "error: .*cannot take over"},
 		"reconnecting":   {"cd", api.SiteCopy{State: "away"}, 10 * time.Second, done, done},
 		"disconnected":   {"cd", api.SiteCopy{State: "away"}, time.Minute, "error: .*not replicating", "error: .*not replicating"},
 		"preferred node": {"c", api.SiteCopy{State: "follows", Unable: "starting"}, 2 * time.Second, done, ""},
