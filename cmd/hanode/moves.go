@@ -94,8 +94,8 @@ func failbackCmd(e *env) *cobra.Command {
 		Use:   "failback SERVICE | --all",
 		Short: "Move services back to their preferred node",
 		Long: `Switches one service, or all services, over to the first available node in its node list. No data is
-lost. With --all, stopped services are skipped. With --wait-sync, the command and its plan wait until
-that node is in sync, for at most --timeout.`,
+lost. With --all, stopped services are skipped, and a service follows the one that it requires. With
+--wait-sync, the command and its plan wait until that node is in sync, for at most --timeout.`,
 		Example: "  hanode failback db\n  hanode failback --all --wait-sync",
 		Args:    serviceOrAll(&o.all),
 		RunE: cli.Run(func(ctx context.Context, args []string) error {

@@ -1,6 +1,7 @@
 package bubble_test
 
 import (
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -117,5 +118,44 @@ func TestAFailbackDoesNotBeginForANodeThatHasJustFailed(t *testing.T) {
 		if s := b.Service("db"); s.Active != "b" || s.Epoch != epoch {
 			w.Errorf("db is on %q in epoch %d, want it to stay on b in epoch %d", s.Active, s.Epoch, epoch)
 		}
+	})
+}
+
+// leaveAndReturn applies a spec whose services prefer a, and moves them all to b.
+func leaveAndReturn(w *bubble.World, spec string) (b *bubble.Machine) {
+	all := w.Site("paris", "a", "b", "w")
+	all[0].Apply(spec)
+	time.Sleep(10 * time.Second)
+	w.Kill(all[0])
+	time.Sleep(10 * time.Second)
+	all[0].Start()
+	time.Sleep(5 * time.Second)
+	return all[1]
+}
+
+func TestAFailbackOfAllServicesLetsDependentsFollow(t *testing.T) {
+	for _, name := range []string{"app", "pool"} { // before and after db
+		t.Run(name, func(t *testing.T) {
+			bubble.Run(t, func(w *bubble.World) {
+				services := []string{dependent(name, `"db"`), dependent("db", "")}
+				slices.Sort(services)
+				b := leaveAndReturn(w, strings.Join(services, "")+dependent("web", ""))
+				mentions(w, bubble.Do(b, api.OpFailback, api.MoveRequest{Order: api.Order{Plan: true}, All: true}).Plan.Warnings, name+" requires db")
+				bubble.Do(b, api.OpFailback, api.MoveRequest{All: true})
+				mentions(w, w.RunsOn("db")+w.RunsOn(name)+w.RunsOn("web"), "aaa")
+			})
+		})
+	}
+}
+
+func TestAFailbackOfAllServicesContinuesAfterAnAutomaticOne(t *testing.T) {
+	bubble.Run(t, func(w *bubble.World) {
+		const ab = "nodes = [\"a\", \"b\"]\n"
+		w.OnProgram("drain", func(bubble.Call) (int, string) { time.Sleep(8 * time.Second); return 0, "" })
+		b := leaveAndReturn(w, plainService("app", ab+"hook \"drain\" {\nat = \"before-stop\"\nexec = [\"/bin/true\", \"drain\"]\n}")+
+			plainService("db", ab+"failback = \"automatic\"\nfailback_after = \"8s\"")+plainService("web", ab))
+		mentions(w, w.RunsOn("app")+w.RunsOn("db")+w.RunsOn("web"), "bbb")
+		mentions(w, bubble.Do(b, api.OpFailback, api.MoveRequest{All: true}).Text, "app", "web", "!db")
+		mentions(w, w.RunsOn("app")+w.RunsOn("db")+w.RunsOn("web"), "aaa")
 	})
 }
