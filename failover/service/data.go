@@ -104,7 +104,11 @@ func (s *Runner) drainData(ctx context.Context) error {
 	if s.data == nil {
 		return nil
 	}
-	if err := s.data.Drain(ctx); err != nil {
+	switch err := s.data.Drain(ctx); {
+	case errors.Is(err, context.DeadlineExceeded): // not wrapped, or it would read as the timeout of a move that continues
+		return fmt.Errorf("%s stays on %s, because its pending writes did not reach the standbys within %s. "+
+			"Check the link and the disks with hanode volume status %[1]s, then try again", s.Name, s.w.Node, DrainWait)
+	case err != nil:
 		return fmt.Errorf("cannot complete the pending writes on the volumes of %s: %w", s.Name, err)
 	}
 	return nil

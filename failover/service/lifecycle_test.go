@@ -1,6 +1,7 @@
 package service
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -124,6 +125,17 @@ func TestAMoveIsReadyOnlyAfterTheStopAndTheFlush(t *testing.T) {
 			r.want(c.want)
 		})
 	}
+}
+
+func TestAFlushThatTimesOutIsNotTheTimeoutOfTheCommand(t *testing.T) {
+	withRig(t, "data", func(r *rig) {
+		r.serve()
+		r.inject("flush", context.DeadlineExceeded)
+		err := r.makeReadyToMove(r.t.Context(), orderPrepare{epoch: 1})
+		if errors.Is(err, context.DeadlineExceeded) || !strings.Contains(fmt.Sprint(err), "did not reach the standbys within 30s") {
+			r.t.Errorf("got %v", err)
+		}
+	})
 }
 
 func TestAMoveIsPreparedAgainIfItsRunnerIsBeingReplaced(t *testing.T) {
