@@ -138,11 +138,12 @@ func (c *copying) progress() *cluster.Resync {
 	return out
 }
 
+// shown leaves out the holes of sparse files, which take no time and would inflate the percentage and the rate.
 func shown(from time.Time, volumes ...resync.Progress) *cluster.Resync {
 	out := &cluster.Resync{}
 	for _, p := range volumes {
-		out.DoneBytes += p.Bytes
-		out.TotalBytes += p.BytesAll
+		out.DoneBytes += p.Bytes - p.Holes
+		out.TotalBytes += max(p.BytesAll-p.HolesAll, p.Bytes-p.Holes) // HolesAll is an estimate
 		out.Files += p.Inodes
 		out.Left += p.Left()
 	}

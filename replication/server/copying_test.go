@@ -100,6 +100,17 @@ func TestAResyncShowsItsProgress(t *testing.T) {
 	})
 }
 
+func TestHolesDoNotCountAsProgress(t *testing.T) {
+	for holesAll, total := range map[int64]int64{9000: 1000, 9900: 500} { // an exact estimate, and one that is too high
+		synctest.Test(t, func(t *testing.T) {
+			got := shown(time.Now().Add(-time.Second), resync.Progress{Bytes: 9500, Holes: 9000, BytesAll: 10000, HolesAll: holesAll})
+			if got.DoneBytes != 500 || got.TotalBytes != total || got.Rate != 500 {
+				t.Errorf("with %d bytes of holes expected: got %+v", holesAll, got)
+			}
+		})
+	}
+}
+
 func TestTheEstimateOfAResyncStartsAgainAtANewRate(t *testing.T) {
 	simulate(t, func(b *testbed) {
 		a := b.a.open()
