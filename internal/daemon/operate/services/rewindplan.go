@@ -335,6 +335,9 @@ func (b *Handlers) completeRewindPlan(ctx context.Context, p *api.Plan, request 
 // rewindOutage bounds the outage from below by a measured restart. The time to write depends on the files, so an earlier rewind is only quoted.
 func rewindOutage(restart forecast.Forecast, last *cluster.RewindResult) forecast.Forecast {
 	writing := "No rewind of this service has been measured yet"
+	if last.Number > 0 {
+		writing = "The duration of the last rewind is unknown"
+	}
 	if last.Outcome == cluster.Rewound && last.TookMs > 0 {
 		writing = fmt.Sprintf("The last rewind took %s for %s in %s", human.Duration(time.Duration(last.TookMs)*time.Millisecond), human.Bytes(last.Bytes), api.Counted(last.Files, "file"))
 	}
@@ -342,7 +345,7 @@ func rewindOutage(restart forecast.Forecast, last *cluster.RewindResult) forecas
 		return forecast.Forecast{Text: restart.Text + ". " + writing}
 	}
 	return forecast.Forecast{Basis: forecast.Partial, Outage: restart.Outage, Decision: restart.Decision,
-		Text: fmt.Sprintf("at least %s to stop and start (D-%d), plus the time to write and any crash recovery. %s", human.Duration(restart.Outage), restart.Decision, writing)}
+		Text: fmt.Sprintf("at least %s to stop and start (D-%d), plus the time to write and replicate the changes, and any crash recovery. %s", human.Duration(restart.Outage), restart.Decision, writing)}
 }
 
 // fitRewind refuses a rewind that does not fit on a reachable replica. Without an undo, it first falls back to a rewind in place.

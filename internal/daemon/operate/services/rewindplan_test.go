@@ -1,12 +1,14 @@
 package services
 
 import (
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
+	"github.com/hanode/hanode/failover/forecast"
 	"github.com/hanode/hanode/internal/api"
 	. "github.com/hanode/hanode/internal/test/handlertest"
 	"github.com/hanode/hanode/replication/archive"
@@ -124,4 +126,16 @@ func TestThePlanAndTheResultOfARewind(t *testing.T) {
 	try("done", rewindTo(Alice, "good"), `log.Rewind.Request.ToSeq=7 | From=a | Rewound.Files=3`,
 		On("commit", Moved("db", "a"), EditService("db", func(s *state.Service) { s.Rewind.Result = rewound })))
 	try("commit", rewindTo(Alice, "good"), `no-quorum~injected`, FailCommit(1))
+}
+
+func TestThePlanQuotesOnlyARewindThatWasMeasured(t *testing.T) {
+	for want, last := range map[string]cluster.RewindResult{
+		"No rewind of this service":     {},
+		"of the last rewind is unknown": {Number: 1, Outcome: cluster.Rewound}, // another node finished it
+		"The last rewind took 2 s":      {Number: 1, Outcome: cluster.Rewound, TookMs: 2000},
+	} {
+		if got := rewindOutage(forecast.Forecast{}, &last).Text; !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
 }
