@@ -414,6 +414,12 @@ func (a *Active) held() (accepted, durable uint64, alone bool) {
 	return accepted, durable, alone
 }
 
+// Accepted returns the last operation that every needed member has accepted. That is the last one submitted if none is needed.
+func (a *Active) Accepted() uint64 {
+	accepted, _, _ := a.held()
+	return accepted
+}
+
 // MayAck is up to where operations of a volume of this mode are done: they may be applied and acknowledged.
 func (a *Active) MayAck(mode Mode) uint64 {
 	if !a.leading {

@@ -40,6 +40,7 @@ type activeLog struct {
 	watched  int    // calls of awaitApplied
 	waiters  []*waiter
 	syncs    syncPredictor
+	backlog  backlog
 	syncing  bool      // a sync of the own journal is queued for waiters without a standby
 	space    sync.Cond // something may be submitted again
 	quiet    sync.Cond // something was done, or the state has changed
@@ -51,6 +52,7 @@ const roundsOfFlush = 16
 func newActiveLog(run *copyRun, last uint64) *activeLog {
 	room := run.cfg.Buffer + frameHead
 	l := &activeLog{copyRun: run, handOver: make(chan struct{}, 1), last: last, written: last, buf: make([]byte, frameHead, room), spare: make([]byte, frameHead, room)}
+	l.backlog.step = run.cfg.Backlog / backlogSteps
 	l.space.L, l.quiet.L = &run.mu, &run.mu
 	return l
 }
@@ -86,10 +88,11 @@ func (l *activeLog) appendLocked(op *replication.Op) (uint64, error) {
 	return l.last, nil
 }
 
-func (l *activeLog) submit(op *replication.Op) (uint64, error) {
+// submit gives an operation its position. A paced one counts toward the backlog, and waits while that is full.
+func (l *activeLog) submit(op *replication.Op, paced bool) (uint64, error) {
 	l.mu.Lock()
-	n := replication.EncodedLen(op)
-	for l.failed == nil && (l.held || len(l.buf) > frameHead && len(l.buf)+n > l.cfg.Buffer) {
+	n, gate := replication.EncodedLen(op), l.backlog.gate()
+	for l.failed == nil && (l.held || paced && l.backlog.blocks(gate) || len(l.buf) > frameHead && len(l.buf)+n > l.cfg.Buffer) {
 		l.space.Wait()
 	}
 	switch {
@@ -106,6 +109,9 @@ func (l *activeLog) submit(op *replication.Op) (uint64, error) {
 		return 0, fmt.Errorf("%v: %w", op.Kind, err)
 	}
 	l.recorded += uint64(n)
+	if paced {
+		l.backlog.add(seq, n)
+	}
 	if l.syncs.submitted(op, seq) {
 		l.followers.requestSyncLocked(seq)
 	}

@@ -23,7 +23,7 @@ func (l *Log) Submit(op *replication.Op) (uint64, error) {
 	if l.log.cfg.Journal.IsLarge(len(op.Data)) {
 		l.log.disk.awaitSlab(l.mode != insync.Async)
 	}
-	seq, err := l.log.submit(op)
+	seq, err := l.log.submit(op, l.mode == insync.SyncOnFsync)
 	if err == nil {
 		_ = l.log.disk.intend(op, seq) // an error ends the run, so Wait reports it
 		if l.log.cfg.Volumes[l.volume-1].lacksMarker(op) && l.log.wait(seq, waitWritten) == nil {

@@ -48,6 +48,9 @@ func (l *activeLog) wakeWaitersLocked() bool {
 	if (len(l.waiters) > 0 || l.held) && upto[waitWritten] > upto[waitAck] {
 		l.syncAloneLocked() // for those who began to wait when a standby was needed, and for Drain
 	}
+	if len(l.backlog.marks) > 0 && l.backlog.accept(l.active.Accepted()) {
+		l.space.Broadcast()
+	}
 	all, keep := len(l.waiters), l.waiters[:0]
 	for _, w := range l.waiters {
 		if l.failed == nil && w.seq > upto[w.kind] {

@@ -1,0 +1,40 @@
+package stream
+
+// backlogSteps is the number of steps in which Config.Backlog is measured.
+const backlogSteps = 32
+
+// backlog limits how far writers can run ahead of the in-sync standbys while they do not sync. Without a limit, a slow link would make
+// an fsync, a switchover or a shutdown wait for a whole journal, and an in-sync standby could fall out of the journal.
+type backlog struct {
+	step  int      // bytes between two marks
+	bytes int      // submitted since the last mark
+	marks []uint64 // the operations that ended a step and that a standby has not accepted, oldest first
+}
+
+// add counts an operation of n bytes.
+func (b *backlog) add(seq uint64, n int) {
+	for b.bytes += n; b.bytes >= b.step; b.bytes -= b.step {
+		b.marks = append(b.marks, seq)
+	}
+}
+
+// gate returns the operation that the standbys must accept before a new one is submitted, or 0. A writer asks only once,
+// so that those who come later cannot keep it waiting.
+func (b *backlog) gate() uint64 {
+	if len(b.marks) < backlogSteps {
+		return 0
+	}
+	return b.marks[len(b.marks)-backlogSteps]
+}
+
+// blocks reports whether the standbys have yet to accept the operation that gate returned.
+func (b *backlog) blocks(gate uint64) bool { return len(b.marks) > 0 && b.marks[0] <= gate }
+
+// accept forgets the operations up to seq, and reports whether a writer may have been waiting for them.
+func (b *backlog) accept(seq uint64) (wake bool) {
+	full := len(b.marks) >= backlogSteps
+	for len(b.marks) > 0 && b.marks[0] <= seq {
+		b.marks, wake = b.marks[1:], full
+	}
+	return wake
+}
