@@ -409,18 +409,19 @@ func (c *Core) names(set cluster.MemberSet) string {
 // onCaughtUp proposes that a follower is in sync again, if the source has returned to waiting for it under what the log says now.
 func (c *Core) onCaughtUp(e CaughtUp) {
 	v := c.find(e.Service)
-	if v == nil || v.holder.Phase != lease.Serving || v.closing {
+	if v == nil {
 		return
 	}
-	s := c.rec(v)
-	if s == nil || s.Lock.Epoch != e.Epoch || s.Lock.Gen != e.Gen || s.Lock.Holder != c.me() || c.st.Group.Admission(e.Member).Inc != e.Inc {
-		return // it will be said again under what holds by then
+	d, s := &v.data, c.rec(v)
+	if s == nil || d.told.Epoch != e.Epoch || d.told.Gen != e.Gen || d.told.Holder != c.me().Run() || d.told.InSync.Has(e.Member) ||
+		c.st.Group.Admission(e.Member).Inc != e.Inc {
+		return // the source gets newer facts, which end its wait or make it report again
 	}
-	d := &v.data
-	if s.Lock.InSync.Has(e.Member) {
-		return
+	// The source now waits for the member even if InSync cannot be proposed yet. Only a Degrade releases it if the member fails.
+	d.waits = d.waits.With(e.Member)
+	if v.holder.Phase != lease.Serving || v.closing || s.Lock.Epoch != e.Epoch || s.Lock.Gen != e.Gen || s.Lock.Holder != c.me() {
+		return // the source repeats its report
 	}
-	d.waits = d.waits.With(e.Member) // the source waits for it, whatever comes of this
 	if e.Part || cluster.ChangesInSync(e.Terms, c.spec(v)) || !s.Lock.Eligible.Has(e.Member) || d.entering.Has(e.Member) || d.degrading {
 		return
 	}

@@ -296,6 +296,23 @@ func TestAFollowerThatLostTheServiceAsItCaughtUpIsLeftBehind(t *testing.T) {
 	}
 }
 
+// The leader's Granted frame starts the service before this node's log has the Grant.
+func TestAStandbyThatCatchesUpBeforeTheGrantIsAppliedCanBeDropped(t *testing.T) {
+	k := newBench(t, a)
+	k.dataOn(t, "a", "b")
+	gen := k.lock().Gen + 1
+	k.hear(w, &Granted{Service: 1, Epoch: 1, Gen: gen, To: lock.Holder{Node: a, Inc: 1}, TTL: 250 * time.Millisecond, VoterSets: 1})
+	k.ack(w, 1)
+	if find[Propose](k.step(CaughtUp{Service: 1, CaughtUp: cluster.CaughtUp{Run: cluster.Run{Member: b, Inc: 1}, Epoch: 1, Gen: gen}})) != nil {
+		t.Error("InSync is proposed for a Grant that the log does not have")
+	}
+	k.grant(0, a)
+	acts := k.step(Replica{Service: 1, Copy: cluster.Copy{Member: b, Failed: "it disconnected just before it was in sync"}})
+	if len(degrades(append(acts, k.pass(100*time.Millisecond, w)...))) == 0 {
+		t.Error("no Degrade is proposed, so writers wait until b returns")
+	}
+}
+
 // databaseBench is dataBench for a service with a replication block.
 func databaseBench(t *testing.T) *bench {
 	k := dataBench(t)
