@@ -183,7 +183,7 @@ func (w *world) dataGranted(st *state.State, no cluster.ServiceNo, to cluster.Me
 	case reports > 0:
 		excuse = "power"
 		w.res.Powerless++
-	case w.t < h.volume(no).fs.racesUntil:
+	case h.volume(no).fs.grantProposed < h.volume(no).fs.racesUntil:
 		excuse = "power"
 	}
 	w.checkAcked(h.volume(no), excuse)

@@ -347,6 +347,7 @@ func (h *host) act(a decide.Action) {
 		w.send(h, int(a.To)-1, a.Frame)
 	case decide.Propose:
 		w.log(h, "proposes %s", showCommand(a.Command))
+		w.noteGrantProposal(a.Command)
 		life := h.life
 		w.propose(h, a.Command.Encode(), nil, func(o state.Outcome, err error) {
 			if h.life == life {
@@ -424,7 +425,7 @@ func (h *host) local(a decide.Action) {
 			d += w.between(0, 800*time.Millisecond)
 		}
 		var err error
-		if w.mishap(8) {
+		if w.mishap(8) && !w.healed { // each retry of a failback would interrupt the service, perhaps during the final check
 			err = errLocal
 		}
 		d = h.gate(a.Service).orderly(w.t, d)

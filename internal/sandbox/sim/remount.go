@@ -5,6 +5,7 @@ import (
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
+	"github.com/hanode/hanode/cluster/state"
 	"github.com/hanode/hanode/failover/decide"
 )
 
@@ -15,12 +16,19 @@ type backing struct {
 	remounted bool // until the replica is resynced or promoted
 	reports   uint64
 
-	// A Grant to a standby can be on its way when its file system fails. Until this time, such a Grant counts as a second failure.
-	racesUntil int64
+	// A Grant to a standby can be on its way when its file system fails. One that is proposed before racesUntil counts as a second
+	// failure, however late it commits.
+	racesUntil, grantProposed int64
 }
 
-// grantInFlight bounds the time from a heartbeat to the commit of a Grant that relies on it.
+// grantInFlight bounds the time from a heartbeat to the proposal of a Grant that relies on it.
 const grantInFlight = 5 * time.Second
+
+func (w *world) noteGrantProposal(c *state.Command) {
+	if g := c.Grant; g != nil && w.o.Remounts {
+		w.hosts[g.To.Node-1].volume(g.Service).fs.grantProposed = w.t
+	}
+}
 
 // failFileSystems breaks a random replica's file system every few seconds, and remounts it later.
 func (w *world) failFileSystems() {

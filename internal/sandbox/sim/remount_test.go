@@ -37,8 +37,15 @@ func TestThePlantedBugsOfRemountsAreCaught(t *testing.T) {
 	}
 }
 
-func TestTheClusterSettlesAfterRemountSeed1020(t *testing.T) {
-	if r := Run(Options{Seed: 1020, Remounts: true}); r.Err != nil {
-		t.Error(r.Err)
+func TestRareRemounts(t *testing.T) {
+	for _, seed := range []uint64{
+		1020,
+		7204, 7405, 9176, // a replica catches up before the active node has applied its Grant, and then fails
+		7473, // failbacks keep failing
+		8303, // a Grant commits 20 s after it was proposed
+	} {
+		if r := Run(Options{Seed: seed, Remounts: true}); r.Err != nil {
+			t.Errorf("seed %d: %v", seed, r.Err)
+		}
 	}
 }
