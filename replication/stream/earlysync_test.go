@@ -134,8 +134,7 @@ func TestAWriteThatCarriesASyncDoesNotWaitForAnEarlierOne(t *testing.T) {
 	defer d.stall.Unlock()
 	commit()
 	eventually(t, "the standby is syncing", func() bool { return d.waiting.Load() > 0 })
-	commit() // if it needs a heartbeat, the next ones wait for a whole interval
-	tier.AtMost(t, "a write", min(commit(), commit()), beatEvery/2)
+	tier.AtMost(t, "a write", max(commit(), commit(), commit()), beatEvery/2) // if they need a heartbeat, one waits for a whole interval
 	if !g.inSync().Has(2) {
 		t.Errorf("the in-sync set is %v", g.inSync())
 	}
