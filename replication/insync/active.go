@@ -54,6 +54,7 @@ type member struct {
 	askedAt           cluster.Instant
 	refuses           string          // why it cannot hold more, in its own words; "": it has not said so, or follows again
 	since             cluster.Instant // since when it owes an acknowledgement without progress; 0: it owes none
+	flush             flushWatch
 }
 
 // NewActive makes the view of a member that does not lead yet. last is what its journal ends with, flag what it finds on its disk.
@@ -140,7 +141,7 @@ func (a *Active) SetFacts(now cluster.Instant, f Facts) []Action {
 func (a *Active) depose(why string) {
 	a.deposed = true
 	for i := range a.members {
-		a.members[i].since = 0
+		a.members[i].since, a.members[i].flush = 0, flushWatch{}
 	}
 	a.out = append(a.out, Deposed{why})
 }
@@ -280,6 +281,8 @@ func (a *Active) Tick(now cluster.Instant) []Action {
 		case m.since == 0:
 			m.since = now
 		}
+		a.watchFlush(now, m)
+		a.abandonStalledJoin(now, m)
 		if m.askedAt != 0 && now.Sub(m.askedAt) >= repeat {
 			m.askedAt = 0
 		}
@@ -507,11 +510,8 @@ func (a *Active) Replicas(now cluster.Instant, out []Replica) []Replica {
 		if a.facts.Inc(m.Member) == 0 && !a.Needed(m.Member) {
 			continue
 		}
-		r := Replica{Run: m.Run, Phase: m.phase, Needed: a.Needed(m.Member), Accepted: m.accepted, Durable: m.durable}
+		r := Replica{Run: m.Run, Phase: m.phase, Needed: a.Needed(m.Member), Accepted: m.accepted, Durable: m.durable, Stalled: m.stalled(now)}
 		r.Member = m.Member
-		if m.since != 0 {
-			r.Stalled = now.Sub(m.since)
-		}
 		out = append(out, r)
 	}
 	return out
