@@ -1,24 +1,28 @@
 package server
 
 import (
+	"fmt"
+	"strings"
 	"testing"
-	"testing/synctest"
+	"time"
+
+	"github.com/hanode/hanode/cluster"
 )
 
-// The daemon kills a volume server only if Fence fails.
-func TestAServerThatReadsNoRequestsDoesNotCountAsFenced(t *testing.T) {
-	wantNoLeaks(t)
-	synctest.Test(t, func(t *testing.T) {
-		ours, _ := packetPair()
-		full := fullSocket{ours, make(chan error)}
-		s := attach(Config{}, wireOn(full))
-		defer close(full.result)
-		defer s.Kill()
-		for range maxQueue + 1 {
-			s.Undrain()
-			synctest.Wait()
+func TestUnsyncedWritesStayWithinHalfAJournalOfTheStandby(t *testing.T) {
+	simulate(t, func(b *testbed) {
+		b.a.spec.Volumes[0].Mode, b.b.spec.Volumes[0].Mode = "sync-on-fsync", "sync-on-fsync"
+		a, _ := b.pair()
+		b.partition()
+		large := strings.Repeat("x", 1<<20)
+		for i := range a.spec.Volumes[0].JournalSize / 2 >> 20 {
+			a.renew(time.Minute)
+			a.write(fmt.Sprint(i), large)
 		}
-		wantErr(t, s.post(message{files: fileWith(t, "")}), "not reading its requests")
-		wantErr(t, s.Fence(t.Context(), "a move"), "not reading its requests")
+		done := a.startWrite("next", "x")
+		b.wantBlocked(done)
+		b.facts.Gen, b.facts.InSync = b.facts.Gen+1, cluster.SetOf(1)
+		b.publish()
+		b.must(b.await(done))
 	})
 }

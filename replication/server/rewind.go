@@ -111,10 +111,11 @@ func (w *works) slowOf(i int) func(bytes int) {
 	if w.start.Volumes[i].Mode == "async" {
 		return func(n int) { w.brake.take(n); w.farBrake.take(n) }
 	}
-	return w.farBrake.take
+	log := w.logOf(i)
+	return func(n int) { log.AwaitBacklog(); w.farBrake.take(n) }
 }
 
-// throttled keeps a rewind from outrunning asynchronous replicas, like any other writer.
+// throttled keeps a rewind from outrunning the replicas, like any other writer.
 type throttled struct {
 	*log
 	slow func(bytes int)

@@ -88,11 +88,11 @@ func (l *activeLog) appendLocked(op *replication.Op) (uint64, error) {
 	return l.last, nil
 }
 
-// submit gives an operation its position. A paced one counts toward the backlog, and waits while that is full.
+// submit gives an operation its position. A paced one counts toward the backlog.
 func (l *activeLog) submit(op *replication.Op, paced bool) (uint64, error) {
 	l.mu.Lock()
-	n, gate := replication.EncodedLen(op), l.backlog.gate()
-	for l.failed == nil && (l.held || paced && l.backlog.blocks(gate) || len(l.buf) > frameHead && len(l.buf)+n > l.cfg.Buffer) {
+	n := replication.EncodedLen(op)
+	for l.failed == nil && (l.held || len(l.buf) > frameHead && len(l.buf)+n > l.cfg.Buffer) {
 		l.space.Wait()
 	}
 	switch {

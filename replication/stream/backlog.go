@@ -1,5 +1,7 @@
 package stream
 
+import "github.com/hanode/hanode/replication/insync"
+
 // backlogSteps is the number of steps in which Config.Backlog is measured.
 const backlogSteps = 32
 
@@ -37,4 +39,18 @@ func (b *backlog) accept(seq uint64) (wake bool) {
 		b.marks, wake = b.marks[1:], full
 	}
 	return wake
+}
+
+// AwaitBacklog waits while an in-sync standby is too far behind a volume in mode sync-on-fsync. It can take seconds, so a writer
+// calls it before it checks the lease.
+func (l *Log) AwaitBacklog() {
+	if l.mode != insync.SyncOnFsync {
+		return
+	}
+	log := l.log
+	log.mu.Lock()
+	defer log.mu.Unlock()
+	for gate := log.backlog.gate(); log.failed == nil && log.backlog.blocks(gate); {
+		log.space.Wait()
+	}
 }

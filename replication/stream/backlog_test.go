@@ -40,6 +40,7 @@ func congest(t *testing.T, modes ...insync.Mode) *congested {
 	go func() {
 		var err error
 		for err == nil && c.written.Load() < 3*testBacklog {
+			s.Log(1).AwaitBacklog()
 			if err = active.write(1, 10, 0, strings.Repeat("x", backlogWrite)); err == nil {
 				c.written.Add(backlogWrite)
 			}

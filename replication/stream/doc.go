@@ -139,7 +139,7 @@ type Config struct {
 	Checkpoint       time.Duration // how often; 0: 10 s
 	Buffer           int           // bytes of records that may wait to be flushed; 0: 1 MiB
 	Window           int           // bytes that may be in flight to one follower; 0: 4 MiB
-	Backlog          int           // bytes of sync-on-fsync volumes that an in-sync standby may be behind; 0: 32 MiB
+	Backlog          int           // bytes of sync-on-fsync volumes that an in-sync standby may be behind; 0: 32 MiB, or half of a smaller journal
 	Behind           time.Duration // how long a promotion may wait for what is journalled and not applied; 0: 250 ms
 	Log              *slog.Logger
 }
@@ -191,8 +191,8 @@ func (c *Config) check() error {
 	if c.Window == 0 {
 		c.Window = 4 << 20
 	}
-	if c.Backlog == 0 {
-		c.Backlog = 32 << 20
+	if c.Backlog == 0 && c.Journal != nil {
+		c.Backlog = int(min(32<<20, c.Journal.Size()/2))
 	}
 	if c.Behind == 0 {
 		c.Behind = 250 * time.Millisecond
