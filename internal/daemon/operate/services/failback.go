@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/internal/api"
@@ -56,11 +57,11 @@ func (b *Handlers) Failback(ctx context.Context, r api.MoveRequest, p api.Progre
 				return nil, err
 			}
 			o, err := b.move(ctx, "failback", one, p)
-			switch now := b.Cluster.Snapshot().Tenant(h.service); {
+			switch {
 			case err == nil:
 				moves, names = append(moves, o), append(names, h.service)
 				r.Base = 0 // it was checked, and the first move changes it
-			case r.All && !r.Plan && api.AsError(err).Code == api.CodeRefused && now.Name() == h.node:
+			case r.All && !r.Plan && api.AsError(err).Code == api.CodeRefused && b.arrivesOn(ctx, h.service, h.node):
 				// An automatic failback was faster.
 			default:
 				return nil, err
@@ -83,6 +84,11 @@ func (b *Handlers) Failback(ctx context.Context, r api.MoveRequest, p api.Progre
 				all = append(all, inventory.Move{Service: h.service, From: t.Name(), To: h.node})
 			}
 			out.Plan.Risk = b.Replicas.MoveRisk(ctx, all...)
+			for _, o := range moves { // only these include the services that follow
+				if out.Plan.Risk.None() && !o.Plan.Risk.None() {
+					out.Plan.Risk = o.Plan.Risk
+				}
+			}
 		}
 		return out, nil
 	}
@@ -94,6 +100,16 @@ func (b *Handlers) Failback(ctx context.Context, r api.MoveRequest, p api.Progre
 		out.Text, out.Next = "failed back "+commit.ServiceList(names)+". "+out.Text, []string{"hanode status"}
 	}
 	return out, nil
+}
+
+// arrivesOn reports whether a service is on a node, after this node's log has had a moment to learn of a move.
+func (b *Handlers) arrivesOn(ctx context.Context, service, node string) bool {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	return b.News.Wait(ctx, func() bool {
+		t := b.Cluster.Snapshot().Tenant(service)
+		return t.Name() == node
+	})
 }
 
 // awaitInSync waits until the target of a failback is in sync, if the request asks for that. Any other obstacle ends the

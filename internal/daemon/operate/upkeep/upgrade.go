@@ -55,19 +55,12 @@ func (b *Handlers) UpgradeStatus(ctx context.Context) (*api.UpgradeStatus, error
 			restart = append(restart, fmt.Sprintf("%s has %s installed but still runs %s", m.Name, m.Installed, m.Version))
 		}
 	}
-	down := slices.IndexFunc(out.Members, func(m api.UpgradeMember) bool {
-		return m.Version != self && (m.State == api.MemberSilent || m.State == api.MemberDown)
-	})
 	switch {
 	case len(restart) > 0:
 		out.Text = strings.Join(restart, "; ") + ". A daemon keeps running its old version until it is restarted"
 		installed := slices.DeleteFunc(slices.Clone(out.Members), func(m api.UpgradeMember) bool { return m.Installed == "" })
 		name := slices.MinFunc(installed, func(a, b api.UpgradeMember) int { return int(workloads[a.Name] - workloads[b.Name]) }).Name
 		out.Next = []string{"wait until hanode status shows PROTECTED, then run on " + name + ": systemctl restart hanode"}
-	case down >= 0: // no other member may restart meanwhile, and the status cannot become PROTECTED
-		name := out.Members[down].Name
-		out.Text = fmt.Sprintf("%s; %s runs %s. %s is unreachable", versionsOf(out), b.Self, self, name)
-		out.Next = []string{"install the package on " + name + ", and start its daemon"}
 	case len(out.Order) > 0:
 		out.Text = fmt.Sprintf("%s; %s runs %s. Upgrade one member at a time, standbys first", versionsOf(out), b.Self, self)
 		out.Next = []string{"install the package on " + out.Order[0] + ", then restart its daemon when hanode status shows PROTECTED"}
@@ -83,6 +76,15 @@ func (b *Handlers) UpgradeStatus(ctx context.Context) (*api.UpgradeStatus, error
 		out.Next = []string{"hanode status"}
 		if len(remote) > 0 {
 			out.Text = "every member of this site runs " + self
+		}
+	}
+	// While a member is down, no other may restart, and the status cannot become PROTECTED.
+	down := slices.IndexFunc(out.Members, func(m api.UpgradeMember) bool { return m.State == api.MemberSilent || m.State == api.MemberDown })
+	if down >= 0 && len(restart)+len(out.Order) > 0 {
+		m := out.Members[down]
+		out.Text, out.Next = out.Text+". "+m.Name+" is unreachable", []string{"start the daemon on " + m.Name}
+		if m.Version != self {
+			out.Next = []string{"install the package on " + m.Name + ", and start its daemon"}
 		}
 	}
 	if len(remote) > 0 {

@@ -22,6 +22,7 @@ func TestUpgradeStatusNamesTheNextStep(t *testing.T) {
 	when("old standby", oldB, "Known:4", "Text:b runs 0.9; a runs 1.0.0", "Next:[install the package on b")
 	when("old active node", func(r *rig) { oldB(r); r.Grant("db", "b") }, "Next:[hanode member drain b")
 	when("old member that is down", func(r *rig) { oldB(r); r.Down("b") }, "b is unreachable", "Next:[install the package on b, and start its daemon]")
+	when("upgraded member that is down", func(r *rig) { oldB(r); r.Down("w") }, "Next:[start the daemon on w]")
 	when("installed", func(r *rig) { r.Node("b").Installed = "1.1"; r.Grant("db", "b") },
 		"b has 1.1 installed but still runs 1.0.0", "run on b: systemctl restart")
 	when("old level", oldLevel, "Next:[hanode upgrade finish]")
