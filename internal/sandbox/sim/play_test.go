@@ -21,10 +21,10 @@ import (
 // standIn is a simulated cluster that plays the live one. The lab tests compare Play with real daemons.
 type standIn struct {
 	*script
-	t *testing.T
+	t testing.TB
 }
 
-func compile(t *testing.T, text string) []byte {
+func compile(t testing.TB, text string) []byte {
 	t.Helper()
 	s, problems := spec.Parse("test.hcl", []byte(text))
 	if len(problems) > 0 {
@@ -50,7 +50,7 @@ const dataBlock = "volume \"data\" {\npath = \"/srv/db\"\n}"
 var dbSpec = serviceBlock("db", dataBlock)
 
 // newStandIn starts a cluster. Members whose name starts with w are witnesses.
-func newStandIn(t *testing.T, members, leader, specText string) standIn {
+func newStandIn(t testing.TB, members, leader, specText string) standIn {
 	t.Helper()
 	st := new(state.State)
 	apply := func(c *state.Command) {
@@ -122,7 +122,7 @@ func (s standIn) command(c *state.Command) standIn {
 	return s
 }
 
-func mustPlay(t *testing.T, in *api.SimulationInput, events string, runs int) *api.Simulation {
+func mustPlay(t testing.TB, in *api.SimulationInput, events string, runs int) *api.Simulation {
 	t.Helper()
 	out, err := Play(t.Context(), in, PlayOptions{Events: events, Runs: runs})
 	if err != nil {

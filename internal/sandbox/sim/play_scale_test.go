@@ -1,0 +1,45 @@
+package sim
+
+import (
+	"encoding/json"
+	"fmt"
+	"hash/fnv"
+	"strings"
+	"testing"
+)
+
+// manyServices returns a spec of n independent services, or of n/5 stacks of five services that depend on each other.
+func manyServices(n int, shape string) string {
+	var b strings.Builder
+	const onB = "nodes = [\"b\", \"a\"]\n"
+	for i := range n / 5 {
+		db, app := fmt.Sprintf("[\"s%d-db\"]", i), fmt.Sprintf("[\"s%d-app\"]", i)
+		bodies := map[string][5]string{
+			"plain":      {"", "", onB, "", onB},
+			"stacks":     {"", "requires = " + db, onB + "after = " + db, "after = " + app, onB},
+			"loads":      {dataBlock, "requires = " + db, onB + "load = 1", "load = 1", onB + "apart = " + db},
+			"priorities": {"load = 1\npriority = 200", "requires = " + db, onB + "load = 1\npriority = 50", "failback = \"automatic\"", onB + "apart = " + db},
+		}[shape]
+		for j, name := range []string{"db", "pool", "app", "web", "x"} {
+			b.WriteString(serviceBlock(fmt.Sprintf("s%d-%s", i, name), strings.ReplaceAll(bodies[j], "/srv/db", fmt.Sprint("/srv/db", i))))
+		}
+	}
+	return b.String()
+}
+
+// BenchmarkPlay measures one run of "a dies". An optimization must not change the hash that it logs.
+func BenchmarkPlay(b *testing.B) {
+	for _, shape := range []string{"plain", "stacks", "loads", "priorities"} {
+		for _, n := range []int{50, 200, 500} {
+			b.Run(fmt.Sprint(shape, "/", n), func(b *testing.B) {
+				in := newStandIn(b, "a b w", "a", manyServices(n, shape)).input()
+				hash := fnv.New64()
+				for b.Loop() {
+					hash.Reset()
+					json.NewEncoder(hash).Encode(mustPlay(b, in, "a dies", 1))
+				}
+				b.Logf("hash of the result: %016x", hash.Sum64())
+			})
+		}
+	}
+}
