@@ -81,6 +81,7 @@ type Core struct {
 	lastProp  uint64
 	out       []Action
 	viewed    plan.View        // memory of view
+	evicting  []plan.Neighbour // memory of stays
 	telling   int              // commands of tell on their way
 	tales     []*state.Command // those that wait for that
 }
@@ -136,6 +137,9 @@ type service struct {
 	side      side
 	rewind    rewinding
 	group     grouping
+
+	evictors   []*service // in evictorsOf, see Core.evictors
+	evictorsOf *cluster.Spec
 
 	noClients   bool // see Health
 	startFailed FailedStart

@@ -294,8 +294,6 @@ func (c *Core) tendOrder(v *service) {
 		return
 	}
 	v.nextLook = c.now.Add(lookEvery)
-	view := c.view()
-	c.neighbours(view)
 	a := plan.Active{GaveUp: v.gaveUp, Unreached: v.leave, Outdated: v.outdated, NoClients: v.noClients, NeverRan: c.failedToStart(v, s, v.startFailed), Heard: map[cluster.MemberNo]time.Duration{}}
 	if v.again > 0 {
 		a.Retrying = v.retrying
@@ -307,14 +305,18 @@ func (c *Core) tendOrder(v *service) {
 	}
 	c.limitToRequired(v, a.Heard)
 	c.postponeFailback(v, a.Heard)
-	to, what, why := view.Leave(c.facts(v), a)
+	view, f := c.view(), c.facts(v)
+	if !c.stays(*view, v, f, a) {
+		c.neighbours(view)
+	}
+	to, what, why := view.Leave(f, a)
 	if c.awaitsFailbackTarget(v, to, what) {
 		to = nil
 	}
 	switch {
 	case to != nil && c.now >= v.rests:
 		c.moveAway(v, &Order{Service: v.no, to: to.No, To: to.Name, What: what, By: "policy", Reason: why})
-	case c.now >= v.rests && c.giveWay(view, v):
+	case c.now >= v.rests && c.giveWay(view, v, f):
 	case v.gaveUp != "" && c.now.Sub(v.gaveAt) > c.pause(v):
 		why := v.gaveUp + "; no other node can take over"
 		if view.Spent(c.facts(v)) {

@@ -53,6 +53,10 @@ func (c *Core) neighbours(view *plan.View) {
 			c.coming(view, v)
 		}
 	}
+	c.addCapacity(view)
+}
+
+func (c *Core) addCapacity(view *plan.View) {
 	spec := c.st.Compiled()
 	for i := range view.Members {
 		if node, ok := spec.Nodes[view.Members[i].Name]; ok {
@@ -62,6 +66,44 @@ func (c *Core) neighbours(view *plan.View) {
 			view.Capacity[view.Members[i].No] = node.Capacity
 		}
 	}
+}
+
+// stays reports whether an active service certainly has no reason to move. Each one asks many times a second, so this must not
+// collect the facts of all services, as neighbours does.
+func (c *Core) stays(view plan.View, v *service, f *plan.Service, a plan.Active) bool {
+	if f.Spec == nil || !c.related() {
+		return true
+	}
+	view.Others = c.evicting[:0]
+	for _, o := range c.evictors(v) {
+		s := c.rec(o)
+		n := plan.Neighbour{Name: s.Name, Spec: c.spec(o), Stopped: s.Stopped}
+		if n.Spec.Run == "everywhere" {
+			n.Reports = c.facts(o).Reports
+		} else if _, released := o.released[s.Lock.Epoch]; !released {
+			n.Active = s.Lock.Holder.Node
+		}
+		view.Others = append(view.Others, n)
+	}
+	c.evicting = view.Others
+	if f.Spec.Load > 0 {
+		c.addCapacity(&view)
+	}
+	return view.Stays(f, a)
+}
+
+// evictors returns the services that plan.CanEvict a service. They are looked up once for each version of the spec.
+func (c *Core) evictors(v *service) []*service {
+	if all := c.st.Compiled(); v.evictorsOf != all {
+		own := c.spec(v)
+		v.evictors, v.evictorsOf = nil, all
+		for _, o := range c.svcs {
+			if other := c.spec(o); other != nil && plan.CanEvict(other, own) {
+				v.evictors = append(v.evictors, o)
+			}
+		}
+	}
+	return v.evictors
 }
 
 // inOrder are the services in the order in which the leader decides: those of the highest priority first, so that they get what room there is.
@@ -87,8 +129,8 @@ const clashLasts = 500 * time.Millisecond
 const resyncGrace = 5 * time.Second
 
 // giveWay lets a service go that may not stay where it is because of the others.
-func (c *Core) giveWay(view *plan.View, v *service) bool {
-	to, why := view.GiveWay(c.facts(v))
+func (c *Core) giveWay(view *plan.View, v *service, f *plan.Service) bool {
+	to, why := view.GiveWay(f)
 	if why == "" {
 		v.clash = 0
 		return false
@@ -96,16 +138,16 @@ func (c *Core) giveWay(view *plan.View, v *service) bool {
 	if v.clash == 0 {
 		v.clash = c.now
 	}
-	if waited := c.now.Sub(v.clash); waited < clashLasts || to == nil && waited < resyncGrace && view.FollowsAfterResync(c.facts(v)) {
+	if waited := c.now.Sub(v.clash); waited < clashLasts || to == nil && waited < resyncGrace && view.FollowsAfterResync(f) {
 		return false
 	}
 	v.clash = 0
 	o := &Order{Service: v.no, What: "stop", By: "policy", Reason: why}
-	if view.Displaced(c.facts(v)) || c.followsDisplacement(v) {
+	if view.Displaced(f) || c.followsDisplacement(v) {
 		o.Trigger = state.TriggerDisplacement
 	}
 	if to != nil {
-		o.to, o.To, o.What = to.No, to.Name, c.facts(v).GivesWayAs()
+		o.to, o.To, o.What = to.No, to.Name, f.GivesWayAs()
 	}
 	c.moveAway(v, o)
 	return true

@@ -39,7 +39,7 @@ type Active struct {
 func (v *View) Leave(s *Service, a Active) (to *Member, kind, why string) {
 	self := v.Member(v.Self)
 	switch {
-	case self == nil || s.Paused || s.Lock.Held || s.Spec == nil || v.Leaderless:
+	case self == nil || s.Paused || s.Lock.Held || s.Spec == nil || v.Leaderless || !v.mayLeave(s, self, a):
 		return nil, "", ""
 	case s.Approved && v.StaleSuccessor(s) != nil:
 		return v.StaleSuccessor(s), "failover", orElse(a.GaveUp, "the service has failed")
@@ -66,9 +66,9 @@ func (v *View) Leave(s *Service, a Active) (to *Member, kind, why string) {
 		}
 	case s.Spec.Readers != nil:
 		return v.moveReaders(s, self, a.Outdated)
-	case s.Spec.Failback == "automatic" && len(s.Spec.Nodes) > 0 && s.Spec.Nodes[0] != self.Name:
+	case v.failbackIsDue(s, self, a):
 		pref := v.byName(s.Spec.Nodes[0])
-		if pref == nil || a.Heard[pref.No] < s.Spec.FailbackAfter || v.strandsDependent(s, pref) {
+		if v.strandsDependent(s, pref) {
 			return nil, "", ""
 		}
 		if v.isPair() { // it is sticky for as long as it runs here
@@ -79,6 +79,33 @@ func (v *View) Leave(s *Service, a Active) (to *Member, kind, why string) {
 		}
 	}
 	return nil, "", ""
+}
+
+// mayLeave reports whether the active node has a reason to look for another node.
+func (v *View) mayLeave(s *Service, self *Member, a Active) bool {
+	switch {
+	case s.Approved || a.GaveUp != "" || a.Retrying != "" || a.Unreached != "" || v.Unwanted(s) != "":
+		return true
+	case s.Spec.Readers != nil:
+		return a.Outdated != "" || v.hasPrimary(s, self)
+	}
+	return v.failbackIsDue(s, self, a)
+}
+
+// failbackIsDue reports whether the preferred node has been reachable for long enough.
+func (v *View) failbackIsDue(s *Service, self *Member, a Active) bool {
+	if s.Spec.Failback != "automatic" || len(s.Spec.Nodes) == 0 || s.Spec.Nodes[0] == self.Name {
+		return false
+	}
+	pref := v.byName(s.Spec.Nodes[0])
+	return pref != nil && a.Heard[pref.No] >= s.Spec.FailbackAfter
+}
+
+// Stays reports whether neither Leave nor GiveWay has a reason to move a service, and both need no v.Others to say so.
+// Here v.Others needs only the services that CanEvict it, without Facts and Coming. It may count a service as active that no longer is.
+func (v *View) Stays(s *Service, a Active) bool {
+	self := v.Member(v.Self)
+	return self == nil || s.Spec == nil || !v.mayLeave(s, self, a) && v.clash(s, self) == ""
 }
 
 // mayFailOver reports whether a failed service moves to a node now. A restart is interrupted only for a node that could start it at once.

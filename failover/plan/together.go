@@ -246,6 +246,12 @@ func (s *Service) GivesWayAs() string {
 	return "failover"
 }
 
+// CanEvict reports whether the placement or health of another service can be a reason for s to leave its node.
+func CanEvict(other, s *cluster.ServiceSpec) bool {
+	return slices.Contains(s.Requires, other.Name) || Apart(s, other) || s.Load > 0 && other.Load > 0 && other.Priority > s.Priority ||
+		s.Readers != nil && s.Readers.Database == other.Name
+}
+
 // clash returns why a service cannot stay on its active node, or "".
 func (v *View) clash(s *Service, m *Member) string {
 	return cmp.Or(v.lacksRequired(s, m), v.displacement(s, m))

@@ -4,8 +4,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"hash/fnv"
+	"runtime"
 	"strings"
 	"testing"
+	"time"
 )
 
 // manyServices returns a spec of n independent services, or of n/5 stacks of five services that depend on each other.
@@ -25,6 +27,23 @@ func manyServices(n int, shape string) string {
 		}
 	}
 	return b.String()
+}
+
+// An active service that has no reason to move must not collect the facts of all the others.
+func TestTheWorkOfACalmClusterIsLinearInItsServices(t *testing.T) {
+	for _, shape := range []string{"stacks", "loads", "priorities"} {
+		allocated := func(n int) uint64 {
+			s := newStandIn(t, "a b w", "a", manyServices(n, shape))
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			s.runFor(time.Second)
+			runtime.ReadMemStats(&after)
+			return after.TotalAlloc - before.TotalAlloc
+		}
+		if few, many := allocated(20), allocated(80); many > 7*few {
+			t.Errorf("%s: one second allocates %d bytes with 20 services, and %d with 80", shape, few, many)
+		}
+	}
 }
 
 // BenchmarkPlay measures one run of "a dies". An optimization must not change the hash that it logs.
