@@ -329,13 +329,13 @@ func (c *Core) tendData(v *service) {
 }
 
 // dataLate says that a follower may have to be left behind soon.
-func (c *Core) dataLate(v *service) bool {
+func (c *Core) dataLate(v *service, renewEvery time.Duration) bool {
 	if !v.data.told.HasData || v.holder.Phase != lease.Serving {
 		return false
 	}
 	for _, n := range (v.data.told.InSync | v.data.waits).Without(c.self).List() {
 		r := v.data.replicas[n]
-		if c.own(n) > 3*c.renewEvery()/2 || r.waiting(c.now) > 0 {
+		if c.own(n) > 3*renewEvery/2 || r.waiting(c.now) > 0 {
 			return true
 		}
 	}

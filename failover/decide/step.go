@@ -144,12 +144,13 @@ func (c *Core) idle() time.Duration {
 	if c.self == 0 || !c.joined || c.leader == 0 || c.own(c.leader) >= c.timing.Kick {
 		return busyTick
 	}
+	every := c.renewEvery()
 	for _, v := range c.svcs {
-		if v.order != nil || v.closing || v.releasing != nil || v.move != nil || v.sticking || v.gaveUp != "" || c.dataLate(v) {
+		if v.order != nil || v.closing || v.releasing != nil || v.move != nil || v.sticking || v.gaveUp != "" || c.dataLate(v, every) {
 			return busyTick
 		}
 	}
-	return min(max(busyTick, c.renewEvery()*9/8), 6*busyTick) // the turns of beats and renewals come first
+	return min(max(busyTick, every*9/8), 6*busyTick) // the turns of beats and renewals come first
 }
 
 // nextTurn is when what recurs every d is due again. Turns begin at whole multiples of d, so that all that recurs meets, and a late turn does not
