@@ -274,7 +274,10 @@ func (s *State) MemberByID(id cluster.NodeID) *Member {
 
 // Service returns the service with this number.
 func (s *State) Service(n cluster.ServiceNo) *Service {
-	i := sort.Search(len(s.Services), func(i int) bool { return s.Services[i].No >= n })
+	i := int(n) - 1 // right unless an earlier service was deleted
+	if i < 0 || i >= len(s.Services) || s.Services[i].No != n {
+		i = sort.Search(len(s.Services), func(i int) bool { return s.Services[i].No >= n })
+	}
 	if i < len(s.Services) && s.Services[i].No == n {
 		return &s.Services[i]
 	}

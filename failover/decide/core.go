@@ -279,6 +279,9 @@ func (c *Core) dig(no cluster.ServiceNo) *service {
 }
 
 func (c *Core) find(no cluster.ServiceNo) *service {
+	if i := int(no) - 1; i >= 0 && i < len(c.svcs) && c.svcs[i].no == no { // right unless an earlier service was deleted
+		return c.svcs[i]
+	}
 	i, found := slices.BinarySearchFunc(c.svcs, no, func(v *service, no cluster.ServiceNo) int { return cmp.Compare(v.no, no) })
 	if !found {
 		return nil
