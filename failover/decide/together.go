@@ -26,6 +26,7 @@ func (c *Core) neighbours(view *plan.View) {
 	if !c.related() {
 		return
 	}
+	view.Others = make([]plan.Neighbour, 0, len(c.svcs))
 	for _, v := range c.svcs {
 		f := c.facts(v)
 		if f.Spec == nil {

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
+	"strconv"
 
 	"github.com/hanode/hanode/cluster"
 	"github.com/hanode/hanode/cluster/lock"
@@ -184,16 +184,17 @@ func (v *View) full(s *Service, m *Member, precedes func(*Neighbour) bool) strin
 	if used+s.Spec.Load <= capacity {
 		return ""
 	}
-	var by []string
+	var by []byte // the leader builds this for each service that is down, many times a second
 	for i := range v.Others {
 		if n := &v.Others[i]; competes(n) {
-			by = append(by, fmt.Sprintf("%s %d", n.Name, n.Spec.Load))
+			by = append(append(append(by, ", "...), n.Name...), ' ')
+			by = strconv.AppendInt(by, int64(n.Spec.Load), 10)
 		}
 	}
 	if len(by) == 0 {
 		return fmt.Sprintf("%s has a capacity of %d, but %s has a load of %d", m.Name, capacity, s.Name, s.Spec.Load)
 	}
-	return fmt.Sprintf("%s has no spare capacity (capacity %d, already running %s, and %s has a load of %d)", m.Name, capacity, strings.Join(by, ", "), s.Name, s.Spec.Load)
+	return fmt.Sprintf("%s has no spare capacity (capacity %d, already running %s, and %s has a load of %d)", m.Name, capacity, by[len(", "):], s.Name, s.Spec.Load)
 }
 
 // GiveWay says why the active has to let the service go although it is well: because of services of higher priority, or because what it requires is
