@@ -47,7 +47,7 @@ outcome, and 3 if the simulator cannot reproduce the cluster's current status.`,
 	}
 	cmd.Flags().StringVar(&o.spec, "spec", "", "apply this spec `FILE` in the simulation before the events")
 	cmd.Flags().IntVar(&o.runs, "runs", 100, "number of runs")
-	cmd.Flags().DurationVar(&o.timeout, "timeout", 5*time.Minute, "maximum time to wait")
+	cmd.Flags().DurationVar(&o.timeout, "timeout", 5*time.Minute, "maximum time; the runs completed by then are reported")
 	return cmd
 }
 

@@ -37,14 +37,15 @@ const (
 
 // Simulation is what `hanode simulate --json` prints. Keys are only ever added.
 type Simulation struct {
-	At         Time                   `json:"at"`   // of the live state
-	Node       string                 `json:"node"` // that provided it
-	Cluster    string                 `json:"cluster"`
-	Profile    string                 `json:"profile"`
-	Runs       int                    `json:"runs"`
-	Events     List[SimulatedEvent]   `json:"events"`
-	Services   List[SimulatedService] `json:"services"`
-	NotCovered List[string]           `json:"not_covered"` // what this cluster or spec has and the simulation leaves out
+	At            Time                   `json:"at"`   // of the live state
+	Node          string                 `json:"node"` // that provided it
+	Cluster       string                 `json:"cluster"`
+	Profile       string                 `json:"profile"`
+	Runs          int                    `json:"runs"`           // that were completed
+	RunsRequested int                    `json:"runs_requested"` // more than Runs if the timeout expired
+	Events        List[SimulatedEvent]   `json:"events"`
+	Services      List[SimulatedService] `json:"services"`
+	NotCovered    List[string]           `json:"not_covered"` // what this cluster or spec has and the simulation leaves out
 }
 
 // SimulatedEvent is an event as it was understood.

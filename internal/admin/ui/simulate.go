@@ -29,6 +29,9 @@ func Simulation(w io.Writer, s *api.Simulation, o Options) {
 		}
 	}
 	fmt.Fprintln(w)
+	if s.Runs < s.RunsRequested {
+		hang(w, o, o.paint(amber, "incomplete: "), 2, fmt.Sprintf("The timeout expired after %d of %d runs, so rare outcomes may be missing. To complete all runs, use a longer --timeout.", s.Runs, s.RunsRequested))
+	}
 	for _, text := range s.NotCovered {
 		hang(w, o, o.paint(amber, "not covered: "), 2, text)
 	}

@@ -2,9 +2,11 @@ package sim
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,7 +25,8 @@ type PlayOptions struct {
 }
 
 // Play predicts what events do to a live cluster. Every run rebuilds the cluster from in, and fails with a refusal unless
-// the simulated status is the real one. The same input gives the same result. Errors are of type *api.Error.
+// the simulated status is the real one. The same input gives the same result, unless the deadline of ctx passes: the result
+// then has the runs that were completed, if there are any. Errors are of type *api.Error.
 func Play(ctx context.Context, in *api.SimulationInput, o PlayOptions) (*api.Simulation, error) {
 	if o.Runs < 1 || o.Runs > MaxRuns {
 		return nil, api.Errorf(api.CodeUsage, "invalid number of runs %d: must be from 1 to %d", o.Runs, MaxRuns)
@@ -50,11 +53,20 @@ func Play(ctx context.Context, in *api.SimulationInput, o PlayOptions) (*api.Sim
 	}
 	workers.Wait()
 	for _, err := range errs {
-		if err != nil {
+		if err != nil && !errors.Is(err, errContextEnded) {
 			return nil, err
 		}
 	}
-	out := &api.Simulation{At: in.At, Node: in.Node, Cluster: l.state.Name, Profile: l.final.Timing().Profile, Runs: o.Runs, NotCovered: l.notCovered(steps, o.Version)}
+	runs = slices.DeleteFunc(runs, func(run map[string]outcome) bool { return run == nil })
+	switch {
+	case len(runs) == o.Runs:
+	case !errors.Is(ctx.Err(), context.DeadlineExceeded):
+		return nil, errContextEnded
+	case len(runs) == 0:
+		return nil, &api.Error{Code: api.CodeTimeout, What: "the timeout expired before the first run of the simulation had finished", Do: "use shorter durations or a longer --timeout"}
+	}
+	out := &api.Simulation{At: in.At, Node: in.Node, Cluster: l.state.Name, Profile: l.final.Timing().Profile, Runs: len(runs), RunsRequested: o.Runs,
+		NotCovered: l.notCovered(steps, o.Version)}
 	for _, s := range steps {
 		out.Events = append(out.Events, api.SimulatedEvent{AtMs: api.Ms(s.at), Text: s.text})
 	}
@@ -68,6 +80,9 @@ func Play(ctx context.Context, in *api.SimulationInput, o PlayOptions) (*api.Sim
 	}
 	return out, nil
 }
+
+// errContextEnded ends a run.
+var errContextEnded = &api.Error{Code: api.CodeTimeout, What: "the simulation was interrupted", Do: "to get a result sooner, use fewer --runs or a shorter --timeout"}
 
 // playOnce is one run. It returns the outcome of each service.
 func playOnce(ctx context.Context, l *live, steps []step, seed uint64) (_ map[string]outcome, err error) {
@@ -121,7 +136,7 @@ func (s *script) runFor(d time.Duration) { s.runUntil(s.w.t + int64(d)) }
 func (s *script) runUntil(t int64) {
 	for s.w.t < t {
 		if s.ctx.Err() != nil {
-			panic(&api.Error{Code: api.CodeTimeout, What: "the simulation was interrupted or did not finish in time", Do: "use fewer --runs, shorter durations or a longer --timeout"})
+			panic(errContextEnded)
 		}
 		s.w.run(min(t, s.w.t+int64(time.Second)))
 	}

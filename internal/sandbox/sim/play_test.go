@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"reflect"
+	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -289,6 +291,47 @@ func TestPlayEndsWithItsContext(t *testing.T) {
 	cancel()
 	if _, err := Play(ctx, in, PlayOptions{Events: "a dies 29m", Runs: MaxRuns}); err == nil || api.AsError(err).Code != api.CodeTimeout {
 		t.Errorf("got %v", err)
+	}
+}
+
+// endsAfter is a context that ends when it has been asked a number of times, which is about once per simulated second.
+type endsAfter struct {
+	context.Context
+	calls atomic.Int64
+	err   error
+}
+
+func (c *endsAfter) Err() error {
+	if c.calls.Add(-1) < 0 {
+		return c.err
+	}
+	return nil
+}
+
+func TestPlayReportsTheRunsThatFinishedBeforeTheTimeout(t *testing.T) {
+	in := newStandIn(t, "a b w", "w", dbSpec).input()
+	play := func(calls int, end error) (*api.Simulation, error) {
+		ctx := &endsAfter{Context: t.Context(), err: end}
+		ctx.calls.Store(int64(calls))
+		return Play(ctx, in, PlayOptions{Events: "a dies", Runs: MaxRuns})
+	}
+	severalRuns := 50 * runtime.GOMAXPROCS(0)
+	s, err := play(severalRuns, context.DeadlineExceeded)
+	if err != nil {
+		t.Fatal(err)
+	}
+	counted := 0
+	for _, o := range s.Services[0].Outcomes {
+		counted += o.Runs
+	}
+	if s.Runs < 1 || s.Runs >= MaxRuns || s.RunsRequested != MaxRuns || counted != s.Runs || results(s) != "db: failover a b" {
+		t.Errorf("%d of %d runs, with %d outcomes: %s", s.Runs, s.RunsRequested, counted, results(s))
+	}
+	if _, err := play(1, context.DeadlineExceeded); err == nil || api.AsError(err).Code != api.CodeTimeout || strings.Contains(api.AsError(err).Do, "--runs") {
+		t.Errorf("without a finished run: got %v", err)
+	}
+	if _, err := play(severalRuns, context.Canceled); err == nil {
+		t.Error("an interrupted simulation returned a result")
 	}
 }
 
