@@ -6,6 +6,7 @@ import (
 	"hash/fnv"
 	"runtime"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -52,13 +53,21 @@ func BenchmarkPlay(b *testing.B) {
 		for _, n := range []int{50, 200, 500} {
 			b.Run(fmt.Sprint(shape, "/", n), func(b *testing.B) {
 				in := newStandIn(b, "a b w", "a", manyServices(n, shape)).input()
-				hash := fnv.New64()
+				hash, began := fnv.New64(), cpuTime()
 				for b.Loop() {
 					hash.Reset()
 					json.NewEncoder(hash).Encode(mustPlay(b, in, "a dies", 1))
 				}
+				b.ReportMetric((cpuTime()-began).Seconds()/float64(b.N), "cpu-s/op")
 				b.Logf("hash of the result: %016x", hash.Sum64())
 			})
 		}
 	}
+}
+
+// cpuTime includes the garbage collector, and depends little on other load on the machine.
+func cpuTime() time.Duration {
+	var u syscall.Rusage
+	syscall.Getrusage(syscall.RUSAGE_SELF, &u)
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
