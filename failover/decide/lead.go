@@ -175,7 +175,7 @@ func (c *Core) decide(view *plan.View, v *service) {
 	d := view.Decide(f)
 	v.verdict, v.data.awaited = d.Sentence, d.Awaited
 	switch {
-	case !d.Move:
+	case !d.Move, d.To.Node == c.self && d.To.Inc != c.cfg.Inc: // a Grant to this member's earlier run would be wasted
 		v.move = nil
 	case v.move != nil && v.move.coord.To == d.To && v.move.coord.Epoch == f.Lock.Epoch:
 		v.move.coord.Ask(c.now, d.Ask)

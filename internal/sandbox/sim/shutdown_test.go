@@ -204,6 +204,13 @@ func TestShutdownModel(t *testing.T) {
 	})
 }
 
+// In this seed, a standby becomes the leader after the restart before its own Join is applied.
+func TestALeaderGrantsNothingToItsOwnEarlierRun(t *testing.T) {
+	if _, err := runShutdown(t, 6185, ""); err != nil {
+		t.Error(err)
+	}
+}
+
 // withOneNodeDown runs a scenario on three nodes, of which a is active, and c is down.
 func withOneNodeDown(t *testing.T, leader string, scenario func(m *shutdownModel, a, b, c *host)) {
 	defer func() {
