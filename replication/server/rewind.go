@@ -112,7 +112,7 @@ func (w *works) slowOf(i int) func(bytes int) {
 		return func(n int) { w.brake.take(n); w.farBrake.take(n) }
 	}
 	log := w.logOf(i)
-	return func(n int) { log.AwaitBacklog(); w.farBrake.take(n) }
+	return func(n int) { log.AwaitBacklog(n); w.farBrake.take(n) }
 }
 
 // throttled keeps a rewind from outrunning the replicas, like any other writer.

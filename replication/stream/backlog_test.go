@@ -40,7 +40,7 @@ func congest(t *testing.T, modes ...insync.Mode) *congested {
 	go func() {
 		var err error
 		for err == nil && c.written.Load() < 3*testBacklog {
-			s.Log(1).AwaitBacklog()
+			s.Log(1).AwaitBacklog(backlogWrite)
 			if err = active.write(1, 10, 0, strings.Repeat("x", backlogWrite)); err == nil {
 				c.written.Add(backlogWrite)
 			}
@@ -52,10 +52,11 @@ func congest(t *testing.T, modes ...insync.Mode) *congested {
 
 func (c *congested) awaitLimit() {
 	c.t.Helper()
-	eventually(c.t, "the backlog is full", func() bool { return c.written.Load() >= testBacklog })
+	const limit = testBacklog * largeSteps / backlogSteps
+	eventually(c.t, "the backlog is full", func() bool { return c.written.Load() >= limit })
 	time.Sleep(3 * tickEvery) // a writer that is not held back continues meanwhile
-	if n := c.written.Load(); n > testBacklog+backlogWrite {
-		c.t.Fatalf("the writer is %d bytes ahead of the standby, want at most %d", n, testBacklog+backlogWrite)
+	if n := c.written.Load(); n > limit+backlogWrite {
+		c.t.Fatalf("the writer is %d bytes ahead of the standby, want at most %d", n, limit+backlogWrite)
 	}
 }
 
@@ -94,13 +95,13 @@ func TestLaterWritersDoNotKeepAnEarlierOneWaiting(t *testing.T) {
 	b := backlog{step: 10}
 	b.add(1, 10)
 	b.add(2, 10*(backlogSteps-1))
-	first := b.gate()
+	first := b.gate(1)
 	b.add(3, 50)
-	later := b.gate()
+	later := b.gate(1)
 	if !b.blocks(first) || !b.accept(1) || b.blocks(first) || !b.blocks(later) {
 		t.Errorf("after operation 1, the gate %d must be open and %d closed: %+v", first, later, b)
 	}
-	if !b.accept(2) || b.blocks(later) || b.gate() != 0 {
+	if !b.accept(2) || b.blocks(later) || b.gate(1) != 0 {
 		t.Errorf("after operation 2, no writer may wait: %+v", b)
 	}
 }
