@@ -427,6 +427,9 @@ func (c *contents) take(a answer) error {
 		c.t.t.StartWriteback(a.r.id, a.r.off, a.r.len)
 	}
 	c.done.Add(a.r.len)
+	if a.off > a.r.off+a.r.len { // the next data is beyond the range, so it is a hole
+		c.holes.Add(a.r.len)
+	}
 	c.window.Release(c.weight(a.r))
 	for end := a.r.holeEnd.Load(); end < a.off && !a.r.holeEnd.CompareAndSwap(end, a.off); {
 		end = a.r.holeEnd.Load()

@@ -213,8 +213,10 @@ func TestTheEstimateLeavesOutHoles(t *testing.T) {
 	var last Progress
 	_, err := resync(t, from, to, SourceOptions{}, TargetOptions{Full: true, Progress: func(p Progress) { last = p }})
 	must(t, err)
-	if data := last.BytesAll - last.HolesAll; data < 1<<20 || data > 16<<20 || last.Holes < last.HolesAll/100*99 {
-		t.Errorf("%+v", last)
+	for _, data := range []int64{last.BytesAll - last.HolesAll, last.Bytes - last.Holes} {
+		if data < 1<<20 || data > 16<<20 {
+			t.Errorf("%d bytes count as data in %+v", data, last)
+		}
 	}
 	for _, holes := range []int64{0, 60 << 30} {
 		p := Progress{Bytes: holes + 1<<30, Holes: holes, BytesAll: 102 << 30, HolesAll: 100 << 30, Took: time.Minute}

@@ -142,8 +142,9 @@ func (c *copying) progress() *cluster.Resync {
 func shown(from time.Time, volumes ...resync.Progress) *cluster.Resync {
 	out := &cluster.Resync{}
 	for _, p := range volumes {
-		out.DoneBytes += p.Bytes - p.Holes
-		out.TotalBytes += max(p.BytesAll-p.HolesAll, p.Bytes-p.Holes) // HolesAll is an estimate
+		done := max(p.Bytes-p.Holes, 0) // the counters are not read at one instant
+		out.DoneBytes += done
+		out.TotalBytes += max(p.BytesAll-p.HolesAll, done) // HolesAll is an estimate
 		out.Files += p.Inodes
 		out.Left += p.Left()
 	}
