@@ -99,7 +99,7 @@ func (m *Manifest) program(ctx context.Context, file string) error {
 	if m.Arch == runtime.GOARCH {
 		m.Version = VersionOf(ctx, file)
 	}
-	return nil
+	return ctx.Err() // or the missing version would be taken for another architecture
 }
 
 // VersionOf asks a program of ours for its version: "" if it does not say.

@@ -174,3 +174,11 @@ func TestOnlyAProgramOfOursIsBrought(t *testing.T) {
 		t.Error("it was run")
 	}
 }
+
+func TestAnInterruptedReadReportsTheInterruption(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := Read(ctx, "/proc/self/exe"); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v", err)
+	}
+}
