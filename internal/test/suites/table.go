@@ -45,7 +45,7 @@ var table = []entry{
 	{suite, "mutants", "30 min", "The share of sampled mutants that make test kills", "cgroup v2", []step{
 		{shell: fixedSeed + `HANODE_TIER= MAKEFLAGS= $GO run ./internal/test/mutation/sample -seed ${SEED:-1} -n ${N:-100} ` +
 			`-packages "$PACKAGES" -id "$MUTANT"`}}},
-	{suite, "mutations", "3 h", "Each known bug must fail a test", "", []step{
+	{suite, "mutations", "1 h", "Each known bug must fail a test", "", []step{
 		{env: untimed + fixedSeed + "HANODE_MUTATIONS=${MUTATIONS:-all}", packages: "./internal/test/mutation", timeout: "3h"}}},
 
 	// Compatibility
