@@ -1,29 +1,24 @@
 package server
 
 import (
-	"fmt"
-	"strings"
 	"testing"
-	"time"
-
-	"github.com/hanode/hanode/cluster"
+	"testing/synctest"
 )
 
-func TestUnsyncedWritesStayWithinHalfAJournalOfTheStandby(t *testing.T) {
-	simulate(t, func(b *testbed) {
-		b.a.spec.Volumes[0].Mode, b.b.spec.Volumes[0].Mode = "sync-on-fsync", "sync-on-fsync"
-		a, _ := b.pair()
-		b.partition()
-		large := strings.Repeat("x", 1<<20)
-		for i := range a.spec.Volumes[0].JournalSize / 2 * 3 / 4 >> 20 {
-			a.renew(time.Minute)
-			a.write(fmt.Sprint(i), large)
+// The daemon kills a volume server only if Fence fails.
+func TestAServerThatReadsNoRequestsDoesNotCountAsFenced(t *testing.T) {
+	wantNoLeaks(t)
+	synctest.Test(t, func(t *testing.T) {
+		ours, _ := packetPair()
+		full := fullSocket{ours, make(chan error)}
+		s := attach(Config{}, wireOn(full))
+		defer close(full.result)
+		defer s.Kill()
+		for range maxQueue + 1 {
+			s.Undrain()
+			synctest.Wait()
 		}
-		done := a.startWrite("next", large)
-		b.wantBlocked(done)
-		a.write("log", "a small write does not wait yet")
-		b.facts.Gen, b.facts.InSync = b.facts.Gen+1, cluster.SetOf(1)
-		b.publish()
-		b.must(b.await(done))
+		wantErr(t, s.post(message{files: fileWith(t, "")}), "not reading its requests")
+		wantErr(t, s.Fence(t.Context(), "a move"), "not reading its requests")
 	})
 }
